@@ -14,7 +14,7 @@ use ashlar_jobs::{
 use ashlar_member::cluster::{classes::show_profile, domains, error::ChangeError};
 use ashlar_placement::{
     ClusterMap, PgSizes, Slot,
-    forecast::{Outlook, USABLE_PERCENT, forecast},
+    forecast::{Projection, USABLE_PERCENT, forecast},
     plan_moves,
 };
 use ashlar_proto::admin as wire;
@@ -55,7 +55,7 @@ fn estimate(
     grace_seconds: u64,
 ) -> wire::PlanChangesReply {
     let end = forecast(next, &sizes.pgs);
-    let (before, after) = (outlook(now, Outlook::of(now, &sizes.pgs)), outlook(&end.map, end.outlook));
+    let (before, after) = (outlook(now, Projection::of(now, &sizes.pgs)), outlook(&end.map, end.outlook));
     let live = |profile| sizes.groups.values().map(|group| group.live(profile)).sum::<u64>();
     let re_encoded_bytes: u64 = next.closed_profiles().map(live).sum();
     let old_copies: u64 = next.closed_profiles().map(|id| room::raw(next, id, live(id))).sum();
@@ -128,7 +128,7 @@ fn size_warnings(map: &ClusterMap, after: &wire::Outlook) -> Vec<String> {
     warnings
 }
 
-fn outlook(map: &ClusterMap, outlook: Outlook) -> wire::Outlook {
+fn outlook(map: &ClusterMap, outlook: Projection) -> wire::Outlook {
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     // Drives that are being drained count until their last slot has left.
     let with_slots: BTreeSet<_> =

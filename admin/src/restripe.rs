@@ -4,7 +4,7 @@ use crate::running::Running;
 use ashlar_catalog::ask;
 use ashlar_jobs::{
     backup_grace::BackupGrace,
-    restripe::room::{self, FULL_PERCENT, Room, raw},
+    restripe::room::{self, FULL_PERCENT, SpaceEstimate, raw},
     sizes,
     totals::Sizes,
 };
@@ -115,7 +115,7 @@ fn estimate(
     let live = |profile| sizes.groups.values().map(|group| group.live(profile)).sum::<u64>();
     let bytes: u64 = map.closed_profiles().map(live).sum();
     let before: u64 = map.closed_profiles().map(|profile| raw(map, profile, live(profile))).sum();
-    let (after, room) = (raw(map, new, bytes), Room::of(running, map, sizes));
+    let (after, room) = (raw(map, new, bytes), SpaceEstimate::of(running, map, sizes));
     let label = |id| map.classes.profile_labels.get(&id);
     let freed: u64 =
         map.closed_profiles().filter(|id| label(*id) == label(new)).map(|id| raw(map, id, live(id))).sum();
@@ -164,7 +164,7 @@ pub(crate) fn progress(running: &Running, map: &ClusterMap) -> Option<wire::Rest
     let unknown =
         wire::RestripeProgress { old_profiles: old_profiles(map), new_profiles, ..Default::default() };
     let Some(sizes) = running.jobs.sizes() else { return Some(unknown) };
-    let room = Room::of(running, map, &sizes);
+    let room = SpaceEstimate::of(running, map, &sizes);
     Some(wire::RestripeProgress {
         left_bytes: Some(sizes.groups.values().map(|group| room::left(map, group)).sum()),
         old_copy_bytes: room.old_copies,

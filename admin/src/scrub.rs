@@ -1,7 +1,7 @@
 //! `ashlar drive verify` and `ashlar drive check`: read one drive, a page at a time.
 
 use crate::Admin;
-use ashlar_datapath::Standing;
+use ashlar_datapath::ShardStatus;
 use ashlar_jobs::orphans::Deleting;
 use ashlar_member::text::with_causes;
 use ashlar_proto::admin as wire;
@@ -59,15 +59,15 @@ impl Admin {
         let from = shard_at(&after)?;
         let checked = self.running()?.jobs.check_drive(DriveId(drive), from, deleting).await;
         let checked = checked.map_err(|error| Status::failed_precondition(with_causes(&error)))?;
-        let held = |standing: Standing| {
-            let of = |counts: &BTreeMap<Standing, u64>| counts.get(&standing).copied().unwrap_or(0);
+        let held = |standing: ShardStatus| {
+            let of = |counts: &BTreeMap<ShardStatus, u64>| counts.get(&standing).copied().unwrap_or(0);
             Some(wire::Held { shards: of(&checked.books.shards), bytes: of(&checked.books.bytes) })
         };
         Ok(wire::CheckDriveReply {
-            live: held(Standing::Named),
-            young: held(Standing::Young),
-            unnamed: held(Standing::Unnamed),
-            before_restore: held(Standing::BeforeRestore),
+            live: held(ShardStatus::Named),
+            young: held(ShardStatus::Young),
+            unnamed: held(ShardStatus::Unnamed),
+            before_restore: held(ShardStatus::BeforeRestore),
             next: checked.next.map(position_of).unwrap_or_default(),
             total_shards: checked.usage.shards,
             capacity_bytes: checked.usage.capacity,

@@ -5,7 +5,7 @@
 //! however the entries were cut into batches.
 //!
 //! One file a step: `apply` dispatches and remembers outcomes (`recent` tells most requests that they are new without a look), `put`,
-//! `delete`, `upload`, `complete`, `bucket`, `quota`, `fence`, `repair`, `crowding`, `garbage`, `hold`, `work`, `change` change partitions, `anew` begins a group anew from one replica, `system`, `join`, `directory`, `identities` change
+//! `delete`, `upload`, `complete`, `bucket`, `quota`, `fence`, `repair`, `crowding`, `garbage`, `hold`, `work`, `change` change partitions, `recover` begins a group anew from one replica, `system`, `join`, `directory`, `identities` change
 //! group 0; `query` and `listing` read; `digest`, `rescan`, `snapshot` and `install` compare and replace replicas.
 //!
 //! Invariants (`verify` checks them in tests):
@@ -18,7 +18,6 @@
 //!  - `Null` names the null version of a key exactly if there is one outside `Current`.
 
 mod ages;
-mod anew;
 mod append;
 mod apply;
 mod archive;
@@ -53,6 +52,7 @@ mod query;
 mod quota;
 mod ranges;
 mod recent;
+mod recover;
 mod remembered;
 mod repair;
 mod replication;
@@ -85,7 +85,7 @@ pub use self::{
 };
 pub use crate::tables::record::FLOOR_DISTANCE;
 
-pub use self::anew::Restart;
+pub use self::recover::Restart;
 use self::{
     apply::Apply, digest::Digests, gaps::Gaps, overlay::Overlay, owners::Owners, query::Reader,
     ranges::Sampler, recent::Recent, remembered::Remembered, scans::Scans,

@@ -142,7 +142,7 @@ where
 }
 
 pub async fn create_bucket(client: &Client, bucket: &str) -> Result<()> {
-    client.create_bucket().bucket(bucket).send().await.map_err(told).context("creating a bucket")?;
+    client.create_bucket().bucket(bucket).send().await.map_err(sdk_error).context("creating a bucket")?;
     Ok(())
 }
 
@@ -264,7 +264,7 @@ pub async fn check_range(
 }
 
 /// An error of the SDK with its causes, which its own text leaves out.
-pub fn told<E>(error: SdkError<E>) -> anyhow::Error
+pub fn sdk_error<E>(error: SdkError<E>) -> anyhow::Error
 where
     E: std::error::Error + Send + Sync + 'static,
 {

@@ -247,7 +247,7 @@ impl Manifest {
             }
         }
         for (bucket, objects) in &self.objects {
-            let listed = client.list_objects_v2().bucket(bucket).send().await.map_err(client::told)?;
+            let listed = client.list_objects_v2().bucket(bucket).send().await.map_err(client::sdk_error)?;
             let listed: BTreeSet<_> = listed.contents().iter().filter_map(|object| object.key()).collect();
             let expected: BTreeSet<_> = objects.keys().map(String::as_str).collect();
             ensure!(listed == expected, "{bucket} lists {listed:?} instead of {expected:?}");
@@ -266,7 +266,7 @@ impl Manifest {
     async fn check_uploads(&self, client: &Client) -> Result<()> {
         for Upload { bucket, key, upload, parts, .. } in &self.uploads {
             let list = client.list_parts().bucket(bucket).key(key).upload_id(upload);
-            let listed = list.send().await.map_err(client::told)?;
+            let listed = list.send().await.map_err(client::sdk_error)?;
             let found: Vec<_> =
                 listed.parts().iter().map(|part| (part.part_number(), part.e_tag())).collect();
             let expected: Vec<_> =
@@ -282,7 +282,7 @@ impl Manifest {
             let found = read(client, bucket, key, Some(version)).await?;
             ensure!(found.as_ref() == Some(told), "{key} {version}: {found:?} instead of {told:?}");
         }
-        let listed = client.list_object_versions().bucket(bucket).send().await.map_err(client::told)?;
+        let listed = client.list_object_versions().bucket(bucket).send().await.map_err(client::sdk_error)?;
         let found: Vec<_> = listed
             .delete_markers()
             .iter()
@@ -302,22 +302,28 @@ impl Manifest {
 
     async fn check_settings(&self, client: &Client) -> Result<()> {
         for Tag { bucket, key, name, value } in &self.tags {
-            let found =
-                client.get_object_tagging().bucket(bucket).key(key).send().await.map_err(client::told)?;
+            let found = client
+                .get_object_tagging()
+                .bucket(bucket)
+                .key(key)
+                .send()
+                .await
+                .map_err(client::sdk_error)?;
             let found: Vec<_> = found.tag_set().iter().map(|tag| (tag.key(), tag.value())).collect();
             ensure!(found == [(name.as_str(), value.as_str())], "{bucket}/{key} has the tags {found:?}");
         }
         for BucketTag { bucket, name, value } in &self.bucket_tags {
-            let found = client.get_bucket_tagging().bucket(bucket).send().await.map_err(client::told)?;
+            let found = client.get_bucket_tagging().bucket(bucket).send().await.map_err(client::sdk_error)?;
             let found: Vec<_> = found.tag_set().iter().map(|tag| (tag.key(), tag.value())).collect();
             ensure!(found == [(name.as_str(), value.as_str())], "{bucket} has the tags {found:?}");
         }
         for Policy { bucket, policy } in &self.policies {
-            let found = client.get_bucket_policy().bucket(bucket).send().await.map_err(client::told)?;
+            let found = client.get_bucket_policy().bucket(bucket).send().await.map_err(client::sdk_error)?;
             ensure!(found.policy() == Some(policy), "{bucket} has the policy {:?}", found.policy());
         }
         for Grant { bucket, key, user, permission } in &self.grants {
-            let found = client.get_object_acl().bucket(bucket).key(key).send().await.map_err(client::told)?;
+            let found =
+                client.get_object_acl().bucket(bucket).key(key).send().await.map_err(client::sdk_error)?;
             let is_granted = found.grants().iter().any(|grant| {
                 grant.grantee().and_then(|grantee| grantee.id()) == Some(user)
                     && grant.permission().is_some_and(|found| found.as_str() == permission)
@@ -361,7 +367,7 @@ impl Manifest {
                 .multipart_upload(parts)
                 .send()
                 .await
-                .map_err(client::told)
+                .map_err(client::sdk_error)
                 .context("an upload of before")?;
             self.objects.entry(bucket).or_default().insert(key, told);
         }
@@ -369,7 +375,7 @@ impl Manifest {
         let Some(objects) = self.objects.get_mut("plain") else { return Ok(()) };
         let Some(replaced) = objects.keys().next_back().cloned() else { bail!("the store is empty") };
         let Some((deleted, _)) = objects.pop_first() else { bail!("the store is empty") };
-        client.delete_object().bucket("plain").key(&deleted).send().await.map_err(client::told)?;
+        client.delete_object().bucket("plain").key(&deleted).send().await.map_err(client::sdk_error)?;
         let keys = (0..).map(|number| if number == 0 { replaced.clone() } else { format!("new/{number}") });
         for (key, content) in keys.zip(contents) {
             client::put_now(&client, "plain", &key, *content).await?;

@@ -44,10 +44,10 @@ pub use upkeep::{
     displaced::Displaced,
     found::Found,
     garbage::{EARLY_GRACE, GarbagePass, HoldsTaken},
-    give_way::Background,
     pacer::AtOnce,
     reconcile::Compared,
     repair::Repaired,
     repair_page::RepairPage,
-    standing::{EPOCHS_OF_ONE_HISTORY, Floors, Standing},
+    shard_status::{EPOCHS_OF_ONE_HISTORY, Floors, ShardStatus},
+    throttle::Background,
 };

@@ -12,9 +12,9 @@ use crate::{
     shard_io::ShardIo,
     speeds::Speeds,
     upkeep::{
-        give_way::{Background, Felt, GiveWay},
         left_rows::LeftRows,
         outlook::Outlook,
+        throttle::{Background, OperationKind, Throttle},
     },
 };
 use ashlar_catalog::{
@@ -89,7 +89,7 @@ pub(crate) struct Core {
     pub(crate) pg_sizes: ReadMostly<Arc<PgSizes>>,
     pub(crate) outlook: Outlook,
     pub(crate) accounts: crate::accounts::Accounts,
-    pub(crate) way: GiveWay,
+    pub(crate) throttle: Throttle,
     /// Of units that are read, and of shards that are made durable.
     pub(crate) reading: Speeds,
     pub(crate) writing: Speeds,
@@ -134,7 +134,7 @@ impl ObjectStore {
             pg_sizes: ReadMostly::default(),
             outlook: Outlook::default(),
             accounts: Default::default(),
-            way: GiveWay::default(),
+            throttle: Throttle::default(),
             reading: Speeds::default(),
             writing: Speeds::default(),
             units: BufPool::new(UNITS_IDLE),
@@ -143,7 +143,7 @@ impl ObjectStore {
 
     /// How background work gives way to clients; `others_share`: the smallest that another node has told.
     pub fn set_background(&self, background: Background, others_share: u32) {
-        self.0.way.set(background, others_share);
+        self.0.throttle.set(background, others_share);
     }
 
     /// While a restore is not confirmed, repair deletes no shard that the metadata refuses: it may have replaced the
@@ -173,12 +173,12 @@ impl ObjectStore {
 
     /// Percent of its time that background work may take for the clients of this node: 100 while there are none.
     pub fn background_share(&self) -> u32 {
-        self.0.way.own_share(self.0.now())
+        self.0.throttle.own_share(self.0.now())
     }
 
     /// Whether the clients of any node slow background work down.
     pub fn is_background_throttled(&self) -> bool {
-        self.0.way.is_throttling(self.0.now())
+        self.0.throttle.is_throttling(self.0.now())
     }
 
     /// Rests after a step of background work that took so long, the longer the more clients feel.
@@ -233,16 +233,16 @@ impl Core {
     }
 
     pub(crate) async fn rest(&self, took: Duration) {
-        let rest = self.way.rest(took, self.now());
+        let rest = self.throttle.rest(took, self.now());
         if !rest.is_zero() {
             self.env.clock.sleep(rest).await;
         }
     }
 
     /// A client has waited for this since `began`.
-    pub(crate) fn felt(&self, kind: Felt, began: Duration) {
+    pub(crate) fn felt(&self, kind: OperationKind, began: Duration) {
         let now = self.now();
-        self.way.felt(kind, now.saturating_sub(began), now);
+        self.throttle.felt(kind, now.saturating_sub(began), now);
     }
 
     /// Memory for a request, in turn with all others that wait for the same budget.

@@ -133,7 +133,7 @@ async fn copy_blobs(
             blob,
         ))
     };
-    let at_once = if core.way.is_throttling(began) { 1 } else { ENTRIES_AT_ONCE };
+    let at_once = if core.throttle.is_throttling(began) { 1 } else { ENTRIES_AT_ONCE };
     let (mut copies, mut blobs) =
         (stream::iter(std::mem::take(entries)).map(copy).buffered(at_once), Vec::new());
     while let Some((entry, blob)) = copies.try_next().await? {

@@ -5,8 +5,7 @@
 
 use ashlar_member::{
     config::{CertificateFiles, CertificateFilesError},
-    text::with_causes,
-    tls::Outlook,
+    text::{utc_day, with_causes},
 };
 use ashlar_runtime::{Disk, Env, OpenMode, sync::lock};
 use ashlar_s3api::server::{S3Tls, ServerCertificate};
@@ -120,7 +119,7 @@ impl ServedCertificate {
                 let expires = certificate.expires();
                 self.tls.replace(certificate);
                 *state = State { digests, expires, problem: None, warned: None };
-                tracing::info!(expires = Outlook::day(expires.0), "loaded a new certificate for the S3 port");
+                tracing::info!(expires = utc_day(expires.0), "loaded a new certificate for the S3 port");
             }
             Err(error) => {
                 let problem = with_causes(&error);
@@ -146,7 +145,7 @@ impl ServedCertificate {
             return;
         }
         state.warned = Some(now);
-        let (file, expires) = (self.files.chain.display(), Outlook::day(state.expires.0));
+        let (file, expires) = (self.files.chain.display(), utc_day(state.expires.0));
         if wall < state.expires {
             tracing::warn!(
                 %file, expires,

@@ -16,6 +16,6 @@ mod service;
 mod status;
 
 pub use batch::{Batch, Sent};
-pub use handshake::Standing;
+pub use handshake::DestinationState;
 pub use link::Failure;
 pub(crate) use link::remote;

@@ -7,10 +7,10 @@ use ashlar_member::{
     cluster::{
         error::ChangeError,
         settings::duration::parse_duration,
-        upkeep::{BACKUP_GRACE, BACKUP_GRACE_DEFAULT, Upkeep},
+        upkeep::{BACKUP_GRACE, BACKUP_GRACE_DEFAULT, ClusterSettings},
     },
     member::Member,
-    tls::Outlook,
+    text::utc_minute,
     warning::Warning,
 };
 use ashlar_types::Timestamp;
@@ -34,7 +34,7 @@ impl BackupGrace {
         Self::from_settings(&member.upkeep, member.archive_window())
     }
 
-    fn from_settings(upkeep: &Upkeep, archive_window: Option<Duration>) -> Option<Self> {
+    fn from_settings(upkeep: &ClusterSettings, archive_window: Option<Duration>) -> Option<Self> {
         upkeep.is_known().then(|| {
             let grace = upkeep.get(BACKUP_GRACE).and_then(|text| parse_duration(&text).ok());
             // Without backups, only the archive on the drives can reference old copies.
@@ -67,7 +67,7 @@ impl BackupGrace {
 
     /// The event that must occur before a blob that was replaced at that time is deleted.
     pub(crate) fn awaited(&self, replaced: Timestamp, now: Timestamp) -> Option<String> {
-        let time = Outlook::minute(replaced.plus(self.grace + Duration::from_secs(60)).0);
+        let time = utc_minute(replaced.plus(self.grace + Duration::from_secs(60)).0);
         (!self.is_over(replaced, now) && !self.grace.is_zero()).then(|| match self.newest {
             Some(_) => format!("a metadata backup that begins after {time}"),
             None => format!("the end of the `backup-grace` at {time}"),
@@ -120,7 +120,7 @@ mod tests {
             assert_eq!(is_over, goes, "{grace:?}, backup on day {newest:?}, day {now}");
         }
         assert!(
-            BackupGrace::from_settings(&Upkeep::default(), None).is_none(),
+            BackupGrace::from_settings(&ClusterSettings::default(), None).is_none(),
             "a node that has just started releases nothing"
         );
     }
@@ -135,7 +135,7 @@ mod tests {
             (&[(NEWEST, "1")], Some(7), 7),
             (&[(NEWEST, "1"), (BACKUP_GRACE, "3d")], Some(7), 3),
         ] {
-            let upkeep = Upkeep::default();
+            let upkeep = ClusterSettings::default();
             upkeep.replace(
                 settings.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
                 0,

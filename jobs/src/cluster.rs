@@ -6,7 +6,7 @@ use crate::{
     runner::{Host, Pause, Runner, merge},
     sharing,
 };
-use ashlar_member::{member::Member, text::counted, tls::Outlook, warning::Warning};
+use ashlar_member::{member::Member, text::counted, text::utc_minute, warning::Warning};
 use ashlar_placement::NodeState;
 use ashlar_proto::{
     admin as wire,
@@ -141,7 +141,7 @@ pub fn warnings(runner: &Runner<Context>) -> Vec<Warning> {
     let context = runner.host();
     let paused = runner.specs().iter().filter_map(|job| {
         let Pause::Until(until) = context.pause(job) else { return None };
-        let until = until.map(|until| format!(" until {}", Outlook::minute(until.0))).unwrap_or_default();
+        let until = until.map(|until| format!(" until {}", utc_minute(until.0))).unwrap_or_default();
         Some(Warning {
             code: "job-paused",
             fields: [("job", job.name.to_string())].into(),

@@ -19,7 +19,7 @@ pub(crate) enum State {
     NotNeeded,
     /// All drives are on the device of the metadata.
     NoOtherDevice,
-    Made {
+    Written {
         /// By the monotonic clock, when it began.
         at: Duration,
         drives: Vec<DriveId>,
@@ -47,7 +47,7 @@ impl DriveCopies {
     pub fn grace(&self, grace: Duration, now: Duration) -> Option<Duration> {
         match self.state() {
             State::Unknown => None,
-            State::Made { at, .. } => Some(grace.max(now.saturating_sub(at))),
+            State::Written { at, .. } => Some(grace.max(now.saturating_sub(at))),
             State::NotNeeded | State::NoOtherDevice | State::Failed(_) => Some(grace),
         }
     }
@@ -57,14 +57,14 @@ impl DriveCopies {
     pub(crate) fn needed_for(&self, now: Duration) -> Option<Duration> {
         match self.state() {
             State::Unknown | State::Failed(_) => None,
-            State::Made { at, .. } => Some(now.saturating_sub(at)),
+            State::Written { at, .. } => Some(now.saturating_sub(at)),
             State::NotNeeded | State::NoOtherDevice => Some(Duration::ZERO),
         }
     }
 
     /// Requests the next copy soon, if the present one keeps garbage.
     pub(crate) fn ask_for_one(&self) {
-        if matches!(self.state(), State::Made { .. }) {
+        if matches!(self.state(), State::Written { .. }) {
             self.is_asked.store(true, Ordering::Relaxed);
         }
     }
@@ -78,7 +78,7 @@ impl DriveCopies {
         match self.state() {
             State::Unknown | State::NotNeeded => String::new(),
             State::NoOtherDevice => "metadata is on one disk; `ashlar backup metadata DIR` copies it".into(),
-            State::Made { at, drives } => {
+            State::Written { at, drives } => {
                 let age = Duration::from_secs(now.saturating_sub(at).as_secs());
                 let drives: Vec<String> = drives.iter().map(ToString::to_string).collect();
                 format!("metadata is on one disk, with copies on drive {}, {age:?} old", drives.join(" and "))
@@ -91,10 +91,10 @@ impl DriveCopies {
     pub fn problem(&self, now: Duration) -> Option<String> {
         match self.state() {
             State::Failed(problem) => Some(problem),
-            State::Made { at, .. } if now.saturating_sub(at) > OLD => {
+            State::Written { at, .. } if now.saturating_sub(at) > OLD => {
                 Some("the last copy is hours old; see `ashlar jobs`".into())
             }
-            State::Unknown | State::Made { .. } | State::NotNeeded | State::NoOtherDevice => None,
+            State::Unknown | State::Written { .. } | State::NotNeeded | State::NoOtherDevice => None,
         }
     }
 }
@@ -109,7 +109,7 @@ mod tests {
         for (state, needed) in [
             (State::Unknown, None),
             (State::Failed("no space".into()), None),
-            (State::Made { at: seconds(70), drives: vec![DriveId(1)] }, Some(seconds(30))),
+            (State::Written { at: seconds(70), drives: vec![DriveId(1)] }, Some(seconds(30))),
             (State::NotNeeded, Some(Duration::ZERO)),
         ] {
             let copies = DriveCopies::default();

@@ -36,7 +36,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 const KEPT_MAX: usize = 1000;
 
 /// A version whose time is over, or whose storage class is to change.
-struct Over {
+struct DueVersion {
     expiry: Expiry,
     /// Digest of the version as the rules saw it.
     fingerprint: [u8; 16],
@@ -47,7 +47,7 @@ struct Over {
     rule: String,
 }
 
-impl Over {
+impl DueVersion {
     /// For the bucket's access log, with S3's name of what was done.
     fn log_line(&self, done: &Deleted) -> VersionLine<'_> {
         let operation = match &self.expiry.what {
@@ -96,11 +96,11 @@ async fn over(
     rules: &ExpiryRules,
     now: Timestamp,
     keys: Vec<ObjectKey>,
-) -> Result<Vec<Over>, ObjectError> {
+) -> Result<Vec<DueVersion>, ObjectError> {
     let calendar = context.member.times.calendar();
     let found = versions(context, info, keys.clone(), None).await?;
     let map = context.member.map.borrow().clone();
-    let mut over: Vec<Over> = Vec::new();
+    let mut over: Vec<DueVersion> = Vec::new();
     for (key, mut found) in keys.into_iter().zip(found) {
         let (mut before, mut kept, first) = (Before::default(), Vec::new(), over.len());
         loop {
@@ -123,7 +123,7 @@ async fn over(
                     None if is_latest => Expired::Latest,
                     None => Expired::Version,
                 };
-                over.push(Over {
+                over.push(DueVersion {
                     expiry: Expiry { key: key.clone(), sequence: version.sequence, due: due.at, what },
                     fingerprint: fingerprint(version),
                     kept: Arc::default(),

@@ -42,7 +42,7 @@ pub(crate) fn spec(times: &Times) -> Spec<Context> {
         }
     };
     Spec {
-        schedule: Schedule::Every(times.books),
+        schedule: Schedule::Every(times.reconcile_interval),
         pacing: Pacing::Scan,
         ..Spec::new("orphans", purpose, "shards", Scope::LocalDrive, make)
     }
@@ -88,7 +88,7 @@ impl Job<Context> for Orphans {
         let mut old = Vec::new();
         for (shard, copy, clock) in page.unnamed {
             let first = self.position.earlier.get(&(shard, copy.number())).copied();
-            if first.is_some_and(|first| clock >= first.plus(member.times.unnamed)) {
+            if first.is_some_and(|first| clock >= first.plus(member.times.orphan_grace)) {
                 old.push((shard, copy));
             } else {
                 self.position.found.insert((shard, copy.number()), first.unwrap_or(clock));
@@ -123,7 +123,8 @@ impl Job<Context> for Orphans {
     fn is_triggered(&mut self, context: &Context) -> bool {
         let Position { earlier, ended, .. } = &self.position;
         let member = &context.member;
-        self.is_due || (!earlier.is_empty() && member.env.clock.wall() >= ended.plus(member.times.unnamed))
+        self.is_due
+            || (!earlier.is_empty() && member.env.clock.wall() >= ended.plus(member.times.orphan_grace))
     }
 
     fn position(&self) -> serde_json::Value {

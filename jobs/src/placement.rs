@@ -23,7 +23,7 @@ use ashlar_catalog::command::Walk;
 use ashlar_member::{
     cluster::{error::ChangeError, hold::Hold},
     member::Member,
-    ranges::Standstill,
+    ranges::SlicePause,
 };
 use ashlar_placement::{
     ClusterMap, DriveState, Moves, Phase, Space, add_placement_groups, begin_moves_within, end_moves,
@@ -148,7 +148,7 @@ struct Scan {
     is_resumed: bool,
     parts: MoveScan,
     /// `None`: keys may move between groups during the scan, so it proves nothing.
-    still: Option<Standstill>,
+    still: Option<SlicePause>,
 }
 
 /// The map that a scan began with, and how far each group is.

@@ -30,10 +30,10 @@ pub(crate) fn spec(times: &Times) -> Spec<Context> {
         skipped: 0,
     };
     Spec {
-        schedule: Schedule::Every(times.books),
+        schedule: Schedule::Every(times.reconcile_interval),
         pacing: Pacing::Scan,
         // All groups store theirs in group 0, so not more often than needed.
-        store_every: (times.books / 20).min(Duration::from_secs(300)),
+        store_every: (times.reconcile_interval / 20).min(Duration::from_secs(300)),
         ..Spec::new(NAME, purpose, "chunks", Scope::LedGroup, make)
     }
 }

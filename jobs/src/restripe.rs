@@ -19,7 +19,7 @@ use ashlar_catalog::{
 };
 use ashlar_placement::ClusterMap;
 use ashlar_types::{GroupId, PgId};
-use room::Room;
+use room::SpaceEstimate;
 use std::time::Duration;
 
 pub const NAME: &str = "restripe";
@@ -93,7 +93,7 @@ impl Restripe {
         }
         let Some(sizes) = context.sizes() else { return Ok(None) };
         let old = member.metadata.ask(self.group, ask::OldCopies, DEADLINE).await?;
-        let bytes = Room::of(member, &map, &sizes).allowance(&map, &sizes, self.group, &old);
+        let bytes = SpaceEstimate::of(member, &map, &sizes).allowance(&map, &sizes, self.group, &old);
         if bytes == 0 {
             return Ok(None);
         }

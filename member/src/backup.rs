@@ -25,7 +25,7 @@ use crate::{
 use ashlar_catalog::{Ask, MetadataApi, MetadataError, ask};
 pub use ashlar_metadata::node::copying::Kept;
 use ashlar_metadata::node::copying::{Copy, EMPTY_BYTES};
-use ashlar_metadata::ranges::{Router, Standstill};
+use ashlar_metadata::ranges::{Router, SlicePause};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{Disk, OpenMode};
 use ashlar_types::{GroupId, Timestamp};
@@ -125,12 +125,12 @@ pub enum BackupError {
     )]
     AlreadyRestored { path: PathBuf },
     #[error("cannot restore the metadata from the backup")]
-    Restore(#[from] ashlar_metadata::node::anew::RestoreError),
+    Restore(#[from] ashlar_metadata::node::recover::RestoreError),
 }
 
 /// A completed backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Made {
+pub struct BackupSummary {
     pub at: Timestamp,
     pub groups: usize,
     pub bytes: u64,
@@ -138,9 +138,9 @@ pub struct Made {
     pub copied_bytes: u64,
 }
 
-impl From<Made> for ashlar_proto::admin::BackupMetadataReply {
-    fn from(made: Made) -> Self {
-        let Made { at, groups, bytes, copied_bytes } = made;
+impl From<BackupSummary> for ashlar_proto::admin::BackupMetadataReply {
+    fn from(made: BackupSummary) -> Self {
+        let BackupSummary { at, groups, bytes, copied_bytes } = made;
         Self { made_ms: at.0, groups: u32::try_from(groups).unwrap_or(u32::MAX), bytes, copied_bytes }
     }
 }
@@ -148,7 +148,7 @@ impl From<Made> for ashlar_proto::admin::BackupMetadataReply {
 impl Member {
     /// Everything that was acknowledged before the call is in the backup when it returns.
     #[ashlar_runtime::boxed]
-    pub async fn back_up(&self, dir: &Path, kept: Kept) -> Result<Made, BackupError> {
+    pub async fn back_up(&self, dir: &Path, kept: Kept) -> Result<BackupSummary, BackupError> {
         let disk = Arc::clone(&self.env.disk);
         let cluster = self.identity.cluster.to_string();
         let _lock = claim(&*disk, dir, &cluster)?;
@@ -178,7 +178,7 @@ impl Member {
 }
 
 /// Keys that moved from a group that is copied late to one that is copied early would be in neither copy.
-async fn stand_still(router: &Arc<Router>, map: &ClusterMap) -> Result<Standstill, BackupError> {
+async fn stand_still(router: &Arc<Router>, map: &ClusterMap) -> Result<SlicePause, BackupError> {
     router.stand_still(map.groups.keys().copied().collect(), MAP_DEADLINE).await.map_err(BackupError::Groups)
 }
 
@@ -187,7 +187,7 @@ async fn stand_still(router: &Arc<Router>, map: &ClusterMap) -> Result<Standstil
 async fn check_layout(
     metadata: &dyn MetadataApi,
     before: &ClusterMap,
-    still: Standstill,
+    still: SlicePause,
 ) -> Result<(), BackupError> {
     let now = metadata.ask(GroupId::SYSTEM, ask::Map, MAP_DEADLINE).await.map_err(BackupError::Map)?;
     if now.is_some_and(|now| now.last_pg() == before.last_pg() && now.groups.keys().eq(before.groups.keys()))
@@ -235,10 +235,15 @@ fn claim(disk: &dyn Disk, dir: &Path, cluster: &str) -> Result<Box<dyn Send + Sy
 }
 
 /// Commits the backup by writing its manifest. The files must be durable.
-fn finish(disk: &dyn Disk, dir: &Path, origin: Origin, copies: Vec<Copy>) -> Result<Made, BackupError> {
+fn finish(
+    disk: &dyn Disk,
+    dir: &Path,
+    origin: Origin,
+    copies: Vec<Copy>,
+) -> Result<BackupSummary, BackupError> {
     let failed = |source| BackupError::Io { path: dir.to_owned(), source };
     let Origin { cluster, node, at, build } = origin;
-    let made = Made {
+    let made = BackupSummary {
         at,
         groups: copies.len(),
         bytes: copies.iter().map(|copy| copy.bytes).sum(),

@@ -7,7 +7,7 @@
 use crate::{
     cluster::{
         age, capacity, earlier_policies::EarlierPolicies, identity::Identity, inline, roster::Roster,
-        upkeep::Upkeep,
+        upkeep::ClusterSettings,
     },
     config::Times,
     shards::{
@@ -17,7 +17,7 @@ use crate::{
         replicas::ReplicaReport,
     },
     sizing::Sizing,
-    tls::{Outlook, Renewal},
+    tls::{CertExpiry, Renewal},
 };
 use ashlar_catalog::{Ask, MetadataApi, ask};
 use ashlar_datapath::{ObjectStore, ShardError};
@@ -68,7 +68,7 @@ pub struct Member {
     pub earlier_policies: Arc<EarlierPolicies>,
     pub times: Times,
     /// The cluster settings that are not in the map.
-    pub upkeep: Upkeep,
+    pub upkeep: ClusterSettings,
     /// Held while a drive is added.
     pub adding: Mutex<()>,
     /// For drives that this node formats.
@@ -172,7 +172,7 @@ impl Member {
     }
 
     /// When a node's certificate expires; `None`: it has not reported that.
-    pub fn certificate(&self, node: NodeId) -> Option<Outlook> {
+    pub fn certificate(&self, node: NodeId) -> Option<CertExpiry> {
         if node == self.identity.node { Some(self.renewal.outlook()) } else { self.health.certificate(node) }
     }
 

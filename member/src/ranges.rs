@@ -3,6 +3,6 @@
 mod notes;
 mod plan;
 
-pub use ashlar_metadata::ranges::{Progress, RangeError, ScanLease, SplitBucket, Standstill};
+pub use ashlar_metadata::ranges::{Progress, RangeError, ScanLease, SlicePause, SplitBucket};
 pub use notes::Note;
 pub use plan::{Layout, SplitError};

@@ -92,8 +92,8 @@ impl Certificates {
     }
 
     /// The state reported to other nodes.
-    pub fn outlook(&self, now: Timestamp) -> Outlook {
-        Outlook { expires: self.issued.expires, overdue: now >= self.due().plus(OVERDUE_AFTER) }
+    pub fn outlook(&self, now: Timestamp) -> CertExpiry {
+        CertExpiry { expires: self.issued.expires, overdue: now >= self.due().plus(OVERDUE_AFTER) }
     }
 
     /// A new key and a new certificate, durable on return.
@@ -109,13 +109,13 @@ impl Certificates {
 
 /// The expiry state of a node's certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Outlook {
+pub struct CertExpiry {
     pub expires: Timestamp,
     /// Renewal is failing, and an operator must act before the certificate expires.
     pub overdue: bool,
 }
 
-impl Outlook {
+impl CertExpiry {
     /// A word for `ashlar status`.
     pub fn state(&self, now: Timestamp) -> &'static str {
         match (now >= self.expires, self.overdue) {
@@ -123,23 +123,6 @@ impl Outlook {
             (false, true) => "overdue",
             (false, false) => "ok",
         }
-    }
-
-    /// A moment in UTC, to the minute.
-    pub fn minute(at_ms: u64) -> String {
-        let seconds = i64::try_from(at_ms / 1000).unwrap_or(i64::MAX);
-        let time = time::OffsetDateTime::from_unix_timestamp(seconds);
-        time.map_or_else(
-            |_| "never".to_owned(),
-            |time| format!("{} {:02}:{:02} UTC", time.date(), time.hour(), time.minute()),
-        )
-    }
-
-    /// The day in UTC on which the certificate expires.
-    pub fn day(expires_ms: u64) -> String {
-        let seconds = i64::try_from(expires_ms / 1000).unwrap_or(i64::MAX);
-        let time = time::OffsetDateTime::from_unix_timestamp(seconds);
-        time.map_or_else(|_| "never".to_owned(), |time| time.date().to_string())
     }
 }
 
@@ -187,12 +170,12 @@ impl Renewal {
         Arc::clone(&self.current.borrow())
     }
 
-    pub fn outlook(&self) -> Outlook {
+    pub fn outlook(&self) -> CertExpiry {
         self.current().outlook(self.env.clock.wall())
     }
 
     fn measure(&self) {
-        let Outlook { expires, overdue } = self.outlook();
+        let CertExpiry { expires, overdue } = self.outlook();
         metrics::certificate(self.node, expires, overdue);
     }
 
@@ -301,7 +284,7 @@ mod tests {
         clock.0.store(START + 59 * DAY, Ordering::Relaxed);
         assert!(!renewal.renew_if_due().unwrap());
         clock.0.store(START + 61 * DAY - 1, Ordering::Relaxed);
-        assert_eq!(renewal.outlook(), Outlook { expires: Timestamp(START + 90 * DAY), overdue: false });
+        assert_eq!(renewal.outlook(), CertExpiry { expires: Timestamp(START + 90 * DAY), overdue: false });
         clock.0.store(START + 61 * DAY, Ordering::Relaxed);
         assert!(renewal.outlook().overdue);
         assert!(renewal.renew_if_due().unwrap());
@@ -309,7 +292,7 @@ mod tests {
         assert_eq!(second.authority, first.authority);
         assert_ne!(second.key, first.key);
         let expires = Timestamp(START + 151 * DAY);
-        assert_eq!(renewal.outlook(), Outlook { expires, overdue: false });
+        assert_eq!(renewal.outlook(), CertExpiry { expires, overdue: false });
         assert!(!renewal.renew_if_due().unwrap());
         assert_eq!(*begin(&env, dir.path()).current(), *second, "what was renewed is what is loaded");
     }

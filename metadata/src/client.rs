@@ -62,7 +62,7 @@ struct Inner {
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
     leader: Option<NodeId>,
-    write_epoch: Option<Heard>,
+    write_epoch: Option<LastReport>,
     /// The group has reached at least this feature level.
     feature_level: u32,
     /// Since when no node of the group could answer, by the monotonic clock.
@@ -71,7 +71,7 @@ struct Known {
 
 /// A write epoch, and when the group last told it.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct LastReport {
     epoch: WriteEpoch,
     at: Duration,
 }
@@ -210,7 +210,7 @@ impl Inner {
 
     fn answered<A: Ask>(&self, group: GroupId, target: NodeId, write_epoch: WriteEpoch) {
         let (at, known) = (self.env().clock.monotonic(), self.known(group));
-        let is_current = |heard: Heard| heard.epoch >= write_epoch && at < heard.at + EPOCH_RENEWAL;
+        let is_current = |heard: LastReport| heard.epoch >= write_epoch && at < heard.at + EPOCH_RENEWAL;
         if known.write_epoch.is_some_and(is_current)
             && known.silent_since.is_none()
             && (!A::CHANGES || known.leader == Some(target))
@@ -223,7 +223,7 @@ impl Inner {
             }
             known.silent_since = None;
             let epoch = known.write_epoch.map_or(write_epoch, |heard| heard.epoch.max(write_epoch));
-            known.write_epoch = Some(Heard { epoch, at });
+            known.write_epoch = Some(LastReport { epoch, at });
         });
     }
 }

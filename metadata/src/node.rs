@@ -17,7 +17,6 @@
 //! task follows the map: see `reconcile`; where group 0 is led, another one changes it: see `controller`. A node leads,
 //! votes and answers for its replicas; it does not know what commands mean, but for the map that group 0 publishes.
 
-pub mod anew;
 pub mod archive;
 mod clocks;
 mod controller;
@@ -28,6 +27,7 @@ mod files;
 mod hosting;
 mod peer;
 mod reconcile;
+pub mod recover;
 mod reinstall;
 mod room;
 mod service;

@@ -6,7 +6,6 @@
 //! carries (`payload`), what a simulation observes (`watch`), and one replica of one group as the rest of the crate sees
 //! it (`replica`). The log beneath it is [`crate::log`].
 
-pub(crate) mod anew;
 pub(crate) mod catch_up;
 pub(crate) mod clock;
 pub(crate) mod contact;
@@ -16,6 +15,7 @@ pub(crate) mod payload;
 mod propose;
 mod proposer;
 pub(crate) mod read;
+pub(crate) mod recover;
 pub(crate) mod replica;
 pub(crate) mod runtime;
 pub(crate) mod sending;

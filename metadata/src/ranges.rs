@@ -14,14 +14,14 @@ mod listing;
 mod moves;
 mod queries;
 mod quota;
-mod standstill;
+mod slice_pause;
 #[cfg(test)]
 mod tests;
 
 pub use bucket::{RangeError, SplitBucket};
 pub use lease::ScanLease;
 pub use moves::Progress;
-pub use standstill::Standstill;
+pub use slice_pause::SlicePause;
 
 use ashlar_catalog::{
     Ask, MetadataApi, MetadataError, ask,

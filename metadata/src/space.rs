@@ -16,7 +16,7 @@ const LATELY: Duration = Duration::from_secs(60);
 
 /// What replicas know of the device.
 #[derive(Debug, Default)]
-pub(crate) struct Room {
+pub(crate) struct FreeSpace {
     short: AtomicBool,
     /// When it was short last, by the monotonic clock.
     last_short: Mutex<Option<Duration>>,
@@ -24,7 +24,7 @@ pub(crate) struct Room {
     last_out_of_files: Mutex<Option<Duration>>,
 }
 
-impl Room {
+impl FreeSpace {
     /// Nothing that adds to the tables is taken.
     pub(crate) fn is_short(&self) -> bool {
         self.short.load(Ordering::Relaxed)

@@ -18,8 +18,8 @@ use ashlar_member::{
 use ashlar_metadata::{
     MetadataConfig,
     node::{
-        anew::{self, Since, Tables},
         copying,
+        recover::{self, Since, Tables},
     },
 };
 use ashlar_runtime::{Disk, Env};
@@ -111,7 +111,7 @@ pub fn restore_node(env: &Env, home: Home<'_>, from: &Path) -> Result<Identity, 
 fn follow_restore(env: &Env, home: Home<'_>, from: &Path, known: &Identity) -> Result<(), BackupError> {
     let (disk, data_dir, restored) = (&*env.disk, home.data_dir, Entry::load(&*env.disk, from)?);
     if has_metadata(disk, data_dir) {
-        let history = |entry: Entry| entry.into_map().map(|map| anew::history_of(map.epoch));
+        let history = |entry: Entry| entry.into_map().map(|map| recover::history_of(map.epoch));
         if history(Entry::load(disk, data_dir)?) >= history(restored.clone()) {
             return Err(BackupError::AlreadyRestored { path: data_dir.join("metadata") });
         }
@@ -178,7 +178,7 @@ async fn install(
         split: &split,
     };
     let map =
-        anew::restore(MetadataConfig { dir: new.clone(), ..hosting }, env, identity.node, copies, since)
+        recover::restore(MetadataConfig { dir: new.clone(), ..hosting }, env, identity.node, copies, since)
             .await?;
     let (is_held, may_have_history) = (map.has(Feature::RestoreHold), map.has(Feature::History));
     let mut event = json!({ "made_ms": made.0 });

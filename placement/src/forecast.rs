@@ -13,7 +13,7 @@ pub const USABLE_PERCENT: u64 = 95;
 
 /// A cluster whose drives all answer and have all their shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Outlook {
+pub struct Projection {
     pub domain: FailureDomain,
     /// The failure domains that all data and metadata can lose.
     pub margin: i32,
@@ -26,14 +26,14 @@ pub struct Outlook {
 pub struct Forecast {
     /// Without draining nodes and drives, and without closed profiles.
     pub map: ClusterMap,
-    pub outlook: Outlook,
+    pub outlook: Projection,
     /// Of shards, if all of them move before any is re-encoded.
     pub moved_bytes: u64,
     /// The most of those that one node sends or receives.
     pub busiest_node_bytes: u64,
 }
 
-impl Outlook {
+impl Projection {
     pub fn of(map: &ClusterMap, sizes: &PgSizes) -> Self {
         let voters = map.groups.values().map(|group| group.voters.iter().map(|voter| voter.node).collect());
         Self::with_voters(map, sizes, voters)
@@ -83,7 +83,7 @@ pub fn forecast(start: &ClusterMap, sizes: &PgSizes) -> Forecast {
     let groups: Vec<GroupId> = map.groups.keys().copied().collect();
     let voters = plan_voters(&map, &groups, voters_of(&map, map.largest_parity().unwrap_or(0)));
     Forecast {
-        outlook: Outlook::with_voters(&map, &sizes, voters.into_values()),
+        outlook: Projection::with_voters(&map, &sizes, voters.into_values()),
         map,
         moved_bytes,
         busiest_node_bytes,

@@ -12,7 +12,7 @@ pub(crate) struct DriveIndex(pub(crate) usize);
 
 /// What may be done with a drive's slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
+pub(crate) enum DriveUse {
     Placeable,
     /// Holds what it has until it is moved.
     Draining,
@@ -24,7 +24,7 @@ pub(crate) struct Layout {
     pub(crate) drives: Vec<DriveId>,
     index: BTreeMap<DriveId, DriveIndex>,
     pub(crate) weights: Vec<u64>,
-    standing: Vec<Standing>,
+    standing: Vec<DriveUse>,
     node: Vec<usize>,
     rack: Vec<usize>,
     zone: Vec<usize>,
@@ -72,10 +72,10 @@ impl Layout {
         for (id, drive) in &map.drives {
             let Some((_, node)) = map.drive_node(*id) else { continue };
             let standing = match (drive.state, node.state) {
-                (DriveState::In, NodeState::Member) if map.suits(*id, profile) => Standing::Placeable,
-                (DriveState::Out | DriveState::Lost, _) | (_, NodeState::Out) => Standing::Out,
+                (DriveState::In, NodeState::Member) if map.suits(*id, profile) => DriveUse::Placeable,
+                (DriveState::Out | DriveState::Lost, _) | (_, NodeState::Out) => DriveUse::Out,
                 (DriveState::In | DriveState::Draining, NodeState::Member | NodeState::Draining) => {
-                    Standing::Draining
+                    DriveUse::Draining
                 }
             };
             let at = DriveIndex(layout.drives.len());
@@ -94,7 +94,7 @@ impl Layout {
                     FailureDomain::Rack => layout.rack.push(ordinal),
                     FailureDomain::Zone => layout.zone.push(ordinal),
                 }
-                if standing == Standing::Placeable {
+                if standing == DriveUse::Placeable {
                     layout.placeable_domains[level_index(level)].insert(ordinal);
                 }
             }
@@ -116,12 +116,12 @@ impl Layout {
         self.node[drive.0]
     }
 
-    pub(crate) fn standing(&self, drive: DriveIndex) -> Standing {
+    pub(crate) fn standing(&self, drive: DriveIndex) -> DriveUse {
         self.standing[drive.0]
     }
 
     pub(crate) fn placeable(&self) -> impl Iterator<Item = DriveIndex> {
-        (0..self.drives.len()).map(DriveIndex).filter(|at| self.standing(*at) == Standing::Placeable)
+        (0..self.drives.len()).map(DriveIndex).filter(|at| self.standing(*at) == DriveUse::Placeable)
     }
 
     fn domain(&self, drive: DriveIndex, level: FailureDomain) -> usize {

@@ -37,14 +37,14 @@ pub enum Directory {
     There,
     /// A node makes it; until then, what holds this one is what would hold it.
     Missing(#[serde(serialize_with = "lossy")] PathBuf),
-    Unusable(Trouble),
+    Unusable(ProbeError),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Flushing {
     Measured(Flushes),
-    Failed(Trouble),
+    Failed(ProbeError),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ pub struct Space {
 
 /// Why something could not be done.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trouble {
+pub struct ProbeError {
     pub kind: TroubleKind,
     pub text: String,
 }
@@ -70,7 +70,7 @@ pub enum TroubleKind {
     Other,
 }
 
-impl From<io::Error> for Trouble {
+impl From<io::Error> for ProbeError {
     fn from(error: io::Error) -> Self {
         let kinds = [
             (io::ErrorKind::PermissionDenied, TroubleKind::Denied),
@@ -97,7 +97,7 @@ impl Place {
             mount: None,
             device: None,
             space: None,
-            flushes: Flushing::Failed(Trouble { kind: TroubleKind::Other, text: "not measured".into() }),
+            flushes: Flushing::Failed(ProbeError { kind: TroubleKind::Other, text: "not measured".into() }),
         };
         let held_by = match nearest(path) {
             Ok(found) => found,

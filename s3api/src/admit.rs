@@ -80,14 +80,14 @@ impl Call<'_> {
             logged: self.logged,
             request_id: self.request_id,
         };
-        let entry = Box::pin(self.shared.let_in(asked)).await?;
+        let entry = Box::pin(self.shared.authorize(asked)).await?;
         if entry.bucket().id == self.bucket().id { Ok(entry) } else { Err(ObjectError::BucketBusy.into()) }
     }
 }
 
 impl Shared {
     /// Authorises a request, and holds it to the limits of its tenant and its bucket.
-    pub(crate) async fn let_in<'a>(&'a self, asked: Asked<'a>) -> S3Result<Call<'a>> {
+    pub(crate) async fn authorize<'a>(&'a self, asked: Asked<'a>) -> S3Result<Call<'a>> {
         if let Some((ticket, key)) = asked.body.ticket().zip(asked.resource.key()) {
             ticket.key.get_or_init(|| key.to_string());
         }

@@ -75,7 +75,7 @@ impl Shared {
             logged,
             request_id,
         };
-        let call = self.let_in(asked).await?;
+        let call = self.authorize(asked).await?;
         // The name may have another bucket by now than the one that was looked at before the form was read.
         check_expected_owner(text(&headers, "x-amz-expected-bucket-owner")?, call.bucket())?;
         operation::with_request(call, |call| operation::post_object(call, form)).await

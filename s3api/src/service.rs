@@ -289,7 +289,7 @@ impl S3Service {
             logged,
             request_id,
         };
-        let answer = match self.shared.let_in(asked).await {
+        let answer = match self.shared.authorize(asked).await {
             Ok(call) => operation::dispatch(call).await,
             Err(error) => Err(error),
         };

@@ -204,7 +204,7 @@ impl Visit<'_> {
             logged: self.logged,
             request_id: self.request_id,
         };
-        let read = operation::get_object(self.shared.let_in(asked).await?).await;
+        let read = operation::get_object(self.shared.authorize(asked).await?).await;
         // The S3 port hides a missing key from those who may not list. A visitor who could read it learns that anyway.
         let missing = || S3Error::new(ErrorCode::NoSuchKey).element("Key", key.as_str());
         read.map_err(|error| if error.code == ErrorCode::AccessDenied { missing() } else { error })

@@ -13,7 +13,7 @@ use ashlar_member::{
         replicas::{Members, ReplicaState},
         work::{self, sum},
     },
-    tls::Outlook,
+    text::utc_day,
 };
 use ashlar_placement::{ClusterMap, DriveState, Exposure, Group, NodeState};
 use ashlar_proto::admin::RestoreReport;
@@ -240,7 +240,7 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
     let now = running.env.clock.wall();
     let overdue = |id: &NodeId| {
         let outlook = running.certificate(*id).filter(|outlook| outlook.state(now) != "ok")?;
-        let day = Outlook::day(outlook.expires.0);
+        let day = utc_day(outlook.expires.0);
         Some(Warning {
             code: "certificate-overdue",
             fields: [("node", id.to_string())].into(),

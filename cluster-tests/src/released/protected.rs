@@ -87,7 +87,7 @@ impl Protected {
         }
         for (bucket, ids) in &self.rules {
             let get = store.reader.get_bucket_lifecycle_configuration().bucket(bucket);
-            let rules = get.send().await.map_err(client::told)?;
+            let rules = get.send().await.map_err(client::sdk_error)?;
             let found: Vec<_> = rules.rules().iter().filter_map(|rule| rule.id()).collect();
             ensure!(found == *ids, "{bucket} has the lifecycle rules {found:?}");
         }
@@ -99,8 +99,9 @@ impl Protected {
         let client = &store.writer;
         for Defaults { bucket, kms_key, mode } in &self.defaults {
             let put = client.put_object().bucket(bucket).key("new").body(ByteStream::from_static(b"new"));
-            put.send().await.map_err(client::told)?;
-            let head = client.head_object().bucket(bucket).key("new").send().await.map_err(client::told)?;
+            put.send().await.map_err(client::sdk_error)?;
+            let head =
+                client.head_object().bucket(bucket).key("new").send().await.map_err(client::sdk_error)?;
             let is_locked = retention(&head).is_some_and(|retention| retention.mode == *mode);
             ensure!(is_locked && kms_name(&head) == Some(kms_key), "{bucket} has lost a default: {head:?}");
         }
@@ -114,7 +115,7 @@ impl Protected {
             .restore_request(RestoreRequest::builder().days(1).build())
             .send()
             .await
-            .map_err(client::told)?;
+            .map_err(client::sdk_error)?;
         until("a restore to end", RESTORED_WITHIN, async || {
             let head = version.head(client).await?;
             Ok(if is_restored(&head) { Probe::Done(()) } else { Probe::NotYet(format!("{head:?}")) })
@@ -169,7 +170,7 @@ impl Version {
             ensure!(refusal.code() == Some("InvalidObjectState"), "the archive answers {refusal:?}");
             return Ok(());
         }
-        let found = Told::of(&answer.map_err(client::told)?.body.collect().await?.into_bytes());
+        let found = Told::of(&answer.map_err(client::sdk_error)?.body.collect().await?.into_bytes());
         ensure!(found == self.body, "{found:?} instead of {:?}", self.body);
         Ok(())
     }
@@ -180,7 +181,7 @@ impl Version {
         if let Some(CustomerKey { key, md5 }) = &self.customer_key {
             head = head.sse_customer_algorithm("AES256").sse_customer_key(key).sse_customer_key_md5(md5);
         }
-        head.send().await.map_err(client::told)
+        head.send().await.map_err(client::sdk_error)
     }
 }
 

@@ -59,7 +59,7 @@ fn key(file: u64) -> String {
 /// All parts at once, each sent once.
 async fn upload(client: Client, key: String, content: Content) -> Result<()> {
     let created = client.create_multipart_upload().bucket(BUCKET).key(&key).send().await;
-    let created = created.map_err(client::told)?;
+    let created = created.map_err(client::sdk_error)?;
     let upload = created.upload_id().context("an upload has an id")?.to_owned();
     let mut sending = JoinSet::new();
     for number in 1..=PARTS {
@@ -71,13 +71,13 @@ async fn upload(client: Client, key: String, content: Content) -> Result<()> {
     let mut parts = Vec::new();
     while let Some(sent) = sending.join_next().await {
         let (number, sent) = sent?;
-        let sent = sent.map_err(client::told).with_context(|| format!("part {number} of {key}"))?;
+        let sent = sent.map_err(client::sdk_error).with_context(|| format!("part {number} of {key}"))?;
         parts.push(CompletedPart::builder().part_number(number).set_e_tag(sent.e_tag).build());
     }
     parts.sort_by_key(CompletedPart::part_number);
     let parts = CompletedMultipartUpload::builder().set_parts(Some(parts)).build();
     let complete = client.complete_multipart_upload().bucket(BUCKET).key(&key).upload_id(&upload);
-    complete.multipart_upload(parts).send().await.map_err(client::told)?;
+    complete.multipart_upload(parts).send().await.map_err(client::sdk_error)?;
     Ok(())
 }
 

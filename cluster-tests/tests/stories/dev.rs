@@ -65,7 +65,7 @@ async fn one_node_keeps_what_is_there_and_nothing_else(story: &Story, random: &m
     let before = running.object_shards().await?;
     ensure!(before == 5 * SHARDS_PER_OBJECT, "five objects are on the drives, with {before} shards");
     for key in ["deleted", "deleted-small"] {
-        client.delete_object().bucket(BUCKET).key(key).send().await.map_err(client::told)?;
+        client.delete_object().bucket(BUCKET).key(key).send().await.map_err(client::sdk_error)?;
     }
     client::put_now(&client, BUCKET, "replaced", new).await?;
     // The bytes themselves are dead space in an append-only log until their segment is used again: a drive without

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use ashlar_cluster_tests::{
-    client::{self, judge, told as failed},
+    client::{self, judge, sdk_error as failed},
     dev::Dev,
     process::Signal,
     story::Story,

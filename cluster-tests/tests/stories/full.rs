@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail, ensure};
 use ashlar_cluster_tests::{
-    client::{check_whole, create_bucket, told as told_by},
+    client::{check_whole, create_bucket, sdk_error as told_by},
     cluster::Cluster,
     content::Content,
     node::Node,

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{
-    client::{create_bucket, put_now, told as told_by},
+    client::{create_bucket, put_now, sdk_error as told_by},
     content::Content,
     dev::{Dev, RunningDev},
     process::Signal,

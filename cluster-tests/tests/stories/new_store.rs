@@ -1,7 +1,7 @@
 //! A new store keeps locks from the moment it says that it is ready.
 
 use anyhow::Result;
-use ashlar_cluster_tests::{client::told as failed, dev::Dev, process::Signal, story::Story};
+use ashlar_cluster_tests::{client::sdk_error as failed, dev::Dev, process::Signal, story::Story};
 use aws_sdk_s3::{
     primitives::DateTime,
     types::{ObjectLockRetention, ObjectLockRetentionMode},

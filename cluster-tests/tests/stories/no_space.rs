@@ -61,7 +61,14 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     let stored = writers.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
     filling.await??;
     // Its replicas may be opened anew just then, and a request whose outcome nobody knows comes again, as with every SDK.
-    cluster.client(1).delete_object().bucket(BUCKET).key("deleted").send().await.map_err(client::told)?;
+    cluster
+        .client(1)
+        .delete_object()
+        .bucket(BUCKET)
+        .key("deleted")
+        .send()
+        .await
+        .map_err(client::sdk_error)?;
     let status = cli::admin(&cluster.node(1).admin(), &["status"]).await?;
     ensure!(status.to_string().contains("no space for metadata"), "nobody is warned: {status}");
 

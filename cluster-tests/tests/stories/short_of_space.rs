@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, bail, ensure};
 use ashlar_cluster_tests::{
     cli,
-    client::{create_bucket, put_now, told as told_by},
+    client::{create_bucket, put_now, sdk_error as told_by},
     cluster::Cluster,
     content::Content,
     node::Node,

@@ -6,7 +6,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use ashlar_cluster_tests::{
-    client::{self, Answer, check_whole, get, put, told as sdk_error},
+    client::{self, Answer, check_whole, get, put, sdk_error},
     cluster::Cluster,
     content::Content,
     ledger::Ledger,

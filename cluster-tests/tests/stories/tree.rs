@@ -3,7 +3,7 @@
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{
-    client::{self, check_range, check_whole, told as sdk_error},
+    client::{self, check_range, check_whole, sdk_error},
     cluster::Cluster,
     content::Content,
     story::Story,

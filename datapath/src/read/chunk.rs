@@ -46,14 +46,14 @@ pub(crate) struct ChunkReader {
 
 struct SlotReader {
     drives: Vec<DriveId>,
-    standing: Standing,
+    standing: SlotHealth,
     open: Option<Spans>,
     corrupt: u32,
 }
 
 /// How far a slot is trusted to answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum SlotHealth {
     Good,
     /// Its drive was slow for other reads: asked when nothing else is left.
     Slow,
@@ -101,15 +101,15 @@ impl ChunkReader {
             .map(|slot| {
                 let drives = candidates(&map, &placed, slot);
                 let standing = if drives.is_empty() {
-                    Standing::Absent
+                    SlotHealth::Absent
                 } else if suspects.contains_all(&drives)
                     || !drives.iter().any(|drive| core.shards.answers(*drive))
                 {
-                    Standing::Suspect
+                    SlotHealth::Suspect
                 } else if slow.contains(&drives[0]) {
-                    Standing::Slow
+                    SlotHealth::Slow
                 } else {
-                    Standing::Good
+                    SlotHealth::Good
                 };
                 SlotReader { drives, standing, open: None, corrupt: 0 }
             })
@@ -150,9 +150,9 @@ impl ChunkReader {
     /// Has the slot asked only when nothing else is left: what its drive has is to be replaced.
     pub(crate) fn distrust(&mut self, slot: SlotIndex) {
         if let Some(reader) = self.slots.get_mut(usize::from(slot.0))
-            && reader.standing == Standing::Good
+            && reader.standing == SlotHealth::Good
         {
-            reader.standing = Standing::Suspect;
+            reader.standing = SlotHealth::Suspect;
         }
     }
 
@@ -165,17 +165,17 @@ impl ChunkReader {
     /// the speeds of drives: avoiding one takes k units for one, and with nothing requested ahead all remote drives look slow.
     pub(super) fn serve_slow_client(&mut self) {
         (self.reach, self.has_slow_client) = (Reach::All, true);
-        for slot in self.slots.iter_mut().filter(|slot| slot.standing == Standing::Slow) {
-            slot.standing = Standing::Good;
+        for slot in self.slots.iter_mut().filter(|slot| slot.standing == SlotHealth::Slow) {
+            slot.standing = SlotHealth::Good;
         }
     }
 
     pub(super) fn trust(&self) -> Trust {
-        let suspect = union(self.standing(Standing::Suspect), self.standing(Standing::Slow));
-        Trust { good: self.standing(Standing::Good), suspect, local: self.local }
+        let suspect = union(self.standing(SlotHealth::Suspect), self.standing(SlotHealth::Slow));
+        Trust { good: self.standing(SlotHealth::Good), suspect, local: self.local }
     }
 
-    fn standing(&self, standing: Standing) -> SlotSet {
+    fn standing(&self, standing: SlotHealth) -> SlotSet {
         self.slots
             .iter()
             .zip(0..)
@@ -239,16 +239,16 @@ impl ChunkReader {
             Err(fault) => fault,
         };
         match fault {
-            Fault::Missing => reader.standing = Standing::Absent,
+            Fault::Missing => reader.standing = SlotHealth::Absent,
             Fault::Corrupt => {
                 reader.corrupt += 1;
                 if reader.corrupt >= CORRUPT_MAX {
-                    reader.standing = Standing::Suspect;
+                    reader.standing = SlotHealth::Suspect;
                 }
                 self.core.metrics.corrupt_units.increment(1);
             }
             Fault::Away => {
-                reader.standing = Standing::Suspect;
+                reader.standing = SlotHealth::Suspect;
                 suspects.add(&reader.drives);
             }
         }
@@ -302,7 +302,7 @@ impl ChunkReader {
     /// A slot has kept a stripe waiting for too long.
     pub(crate) fn overdue(&mut self, slot: u8, suspects: &mut Suspects) {
         let reader = &mut self.slots[usize::from(slot)];
-        reader.standing = Standing::Suspect;
+        reader.standing = SlotHealth::Suspect;
         suspects.add(&reader.drives);
     }
 

@@ -4,7 +4,7 @@ use super::{ReadPlan, open_stream, opening::open, select::select};
 use crate::{
     seal::DataKey,
     store::{Core, ObjectStore},
-    upkeep::give_way::Felt,
+    upkeep::throttle::OperationKind,
     version::{FoundVersion, find_span, find_version, span_of},
 };
 use ashlar_catalog::query::{ContentWanted, Span};
@@ -66,7 +66,7 @@ impl ObjectStore {
         } else {
             find_span(core, &get.bucket, get.key, get.version, span).await?
         };
-        core.felt(Felt::Lookup, began);
+        core.felt(OperationKind::Lookup, began);
         let FoundVersion { info, versioning, content, parts, origin } = found;
         let show_version_id = versioning != Versioning::Unversioned;
         let not_modified = match get.condition.evaluate(&info.etag, info.last_modified) {

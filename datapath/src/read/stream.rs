@@ -18,7 +18,7 @@ use super::{
     span::Reach,
     stripe::{Experience, Piece},
 };
-use crate::{coding::Coding, store::Core, upkeep::give_way::Felt};
+use crate::{coding::Coding, store::Core, upkeep::throttle::OperationKind};
 use ashlar_hashing::combine_crc64nvme;
 use ashlar_runtime::{Reservation, TaskHandle, request};
 use ashlar_types::{Blob, ByteRange, ExtentSource, ObjectError, ReadStream};
@@ -294,7 +294,7 @@ impl Reading {
         let began = self.core.now();
         let pieces = reader.read_stripe(stripe, &mut self.experience).await?;
         if plan.has_client {
-            self.core.felt(Felt::Row, began);
+            self.core.felt(OperationKind::Row, began);
         }
         Ok(pieces)
     }

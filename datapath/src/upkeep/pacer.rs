@@ -50,7 +50,7 @@ impl<'a> Pacer<'a> {
             }
             self.slice = (stripe..stripe + rows, self.core.now());
         }
-        self.core.way.is_throttling(self.core.now()).then_some(self.rows())
+        self.core.throttle.is_throttling(self.core.now()).then_some(self.rows())
     }
 
     fn rows(&self) -> u32 {
@@ -62,9 +62,9 @@ impl<'a> Pacer<'a> {
     pub(crate) async fn pause(&mut self) {
         let now = self.core.now();
         let crowding = u32::try_from(self.admitted / (self.at_once)().max(1)).unwrap_or(u32::MAX).max(1);
-        let pause = self.core.way.rest_among(crowding, now.saturating_sub(self.working_since), now);
+        let pause = self.core.throttle.rest_among(crowding, now.saturating_sub(self.working_since), now);
         // The nodes that send the shards work about as long as this one. Their time counts too, unless data is at risk.
-        let pause = if self.has_margin && self.core.way.is_throttling(now) { 2 * pause } else { pause };
+        let pause = if self.has_margin && self.core.throttle.is_throttling(now) { 2 * pause } else { pause };
         if !pause.is_zero() && now < self.began + PACED_MAX {
             self.core.env.clock.sleep(pause).await;
         }

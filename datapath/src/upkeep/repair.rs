@@ -7,10 +7,10 @@
 
 use super::{
     chunks::look_up,
-    course::{Course, course},
     exchange::moving_with,
     fills::{Filled, Place, delete_unwanted, fill, placed},
     pacer::{AtOnce, Pacer},
+    repair_action::{RepairAction, course},
     repair_page::{LOOKUPS, chunk_of, has_place, is_place_full},
 };
 use crate::{
@@ -86,7 +86,7 @@ impl ObjectStore {
                 }))
             });
         // Beside clients, shards are finished one by one, and a commit for each would cost as much as its rebuild.
-        let batches = if core.way.is_throttling(core.now()) {
+        let batches = if core.throttle.is_throttling(core.now()) {
             made.chunks(FILLS_MAX).left_stream()
         } else {
             made.ready_chunks(FILLS_MAX).right_stream()
@@ -254,20 +254,22 @@ async fn repair(
         RepairReason::Missing => (Source::Others, vec![slot.slot]),
         RepairReason::Crowded => match course(&core.map(), &found, slot, row.slot.interval) {
             // Only a shard that has to leave its drive goes to another one than its own.
-            Course::Go
+            RepairAction::Go
                 if !has_place(core, slot) && stands.is_some_and(|drive| !core.map().is_leaving(drive)) =>
             {
                 return Ok(None);
             }
-            Course::Wait if !stands.is_some_and(|drive| cannot_wait(core, slot, drive)) => return Ok(None),
-            Course::Go | Course::Wait => {
+            RepairAction::Wait if !stands.is_some_and(|drive| cannot_wait(core, slot, drive)) => {
+                return Ok(None);
+            }
+            RepairAction::Go | RepairAction::Wait => {
                 let map = core.map();
                 let goal = || core.outlook.goal(&map, &found.chunk);
                 let slots = moving_with(&map, (&found, slot.slot), goal, answers, takes_shards);
                 (Source::Itself, slots.ok_or(LESS_SAFE)?)
             }
-            Course::Stay(drive) => return Ok(Some(vec![made(slot, drive, Destination::Unmoved)])),
-            Course::After(other, drive) => {
+            RepairAction::Stay(drive) => return Ok(Some(vec![made(slot, drive, Destination::Unmoved)])),
+            RepairAction::After(other, drive) => {
                 let crowded = CrowdedChunk {
                     bucket: *bucket,
                     key: key.clone(),

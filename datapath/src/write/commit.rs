@@ -10,7 +10,7 @@ use super::{
 use crate::{
     refusal::{object_error, propose_error},
     store::Core,
-    upkeep::give_way::Felt,
+    upkeep::throttle::OperationKind,
 };
 use ashlar_catalog::{
     MetadataError,
@@ -46,7 +46,7 @@ pub(crate) async fn commit_all(
     let began = core.now();
     if blobs.is_empty() {
         let done = core.propose(target.group, Some(target.request), command).await;
-        core.felt(Felt::Commit, began);
+        core.felt(OperationKind::Commit, began);
         return done;
     }
     let _turn = ashlar_runtime::request::metadata_turn().await;
@@ -69,7 +69,7 @@ pub(crate) async fn commit_all(
     core.env.tasks.spawn("commit", task).detach();
     let result = result.await;
     if target.writer == Writer::Client {
-        core.felt(Felt::Commit, began);
+        core.felt(OperationKind::Commit, began);
     }
     result.unwrap_or(Err(ObjectError::Ambiguous("the commit was interrupted")))
 }

@@ -21,7 +21,7 @@ use crate::{
     planted::{Plant, planted},
     shard_io::{ShardError, ShardSink, Unit},
     store::Core,
-    upkeep::give_way::Felt,
+    upkeep::throttle::OperationKind,
 };
 use ashlar_runtime::{ClockExt, request};
 use ashlar_types::{Chunk, ChunkId, DriveId, ObjectError, ProfileId, ShardId, ShardMeta, SlotIndex};
@@ -356,7 +356,7 @@ impl FanOut {
             }
         }
         if self.has_client {
-            self.core.felt(Felt::Flush, started);
+            self.core.felt(OperationKind::Flush, started);
         }
         let now = self.core.now();
         for (slot, progress) in self.slots.iter().zip(&progress) {

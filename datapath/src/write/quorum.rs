@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// How long one slot may lag behind the others.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct StragglerLimit {
     pub(crate) min: Duration,
     pub(crate) factor: u32,
 }
@@ -37,7 +37,7 @@ pub(crate) enum Verdict {
     TooFew,
 }
 
-pub(crate) fn judge(slots: &[SlotProgress], quorum: usize, patience: Patience) -> Verdict {
+pub(crate) fn judge(slots: &[SlotProgress], quorum: usize, patience: StragglerLimit) -> Verdict {
     let mut done = Vec::with_capacity(slots.len());
     let mut waiting = Vec::with_capacity(slots.len());
     for (position, slot) in slots.iter().enumerate() {
@@ -65,7 +65,7 @@ pub(crate) fn judge(slots: &[SlotProgress], quorum: usize, patience: Patience) -
     Verdict::Wait(waiting.iter().map(|(_, so_far)| limit.saturating_sub(*so_far)).min())
 }
 
-impl Patience {
+impl StragglerLimit {
     /// `times` is sorted here; its median is the upper one.
     pub(crate) fn limit(self, times: &mut [Duration]) -> Duration {
         times.sort_unstable();
@@ -80,7 +80,7 @@ mod tests {
     use SlotProgress::{Done, Lost, Waiting};
     use proptest::prelude::*;
 
-    const PATIENCE: Patience = Patience { min: Duration::from_secs(1), factor: 20 };
+    const PATIENCE: StragglerLimit = StragglerLimit { min: Duration::from_secs(1), factor: 20 };
 
     fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)

@@ -1,11 +1,11 @@
 //! Comparison of metadata with drives, both ways.
 
 use crate::{
-    metadata::Trouble,
+    metadata::ProposalFault,
     world::{Choice, GROUP, World, profile},
 };
 use ashlar_catalog::{MetadataApi, command::Walk, query::Answer};
-use ashlar_datapath::{Compared, Standing};
+use ashlar_datapath::{Compared, ShardStatus};
 use ashlar_placement::{DriveState, Group};
 use ashlar_types::{BlobId, DriveId, ShardId, ShardMeta, ShardOwner, SlotIndex, VersionUid};
 use std::collections::BTreeSet;
@@ -101,22 +101,22 @@ async fn a_shard_is_unnamed_once_nothing_can_come_to_name_it() {
         let floors = world.store.floors().await.unwrap();
         world.store.standing(drive, meta, &floors).await.unwrap()
     };
-    assert_eq!(standing(drive, &named).await, Standing::Named);
-    assert_eq!(standing(drive, &left).await, Standing::Young, "its writer may be at work");
+    assert_eq!(standing(drive, &named).await, ShardStatus::Named);
+    assert_eq!(standing(drive, &left).await, ShardStatus::Young, "its writer may be at work");
     let elsewhere = DriveId(1 + drive.0 % 10);
     world.metadata.advance_write_epoch(145);
-    assert_eq!(standing(drive, &named).await, Standing::Named);
-    assert_eq!(standing(elsewhere, &named).await, Standing::Unnamed, "a copy that no reader looks for");
-    assert_eq!(standing(drive, &left).await, Standing::Unnamed);
+    assert_eq!(standing(drive, &named).await, ShardStatus::Named);
+    assert_eq!(standing(elsewhere, &named).await, ShardStatus::Unnamed, "a copy that no reader looks for");
+    assert_eq!(standing(drive, &left).await, ShardStatus::Unnamed);
     let floors = world.store.floors().await.unwrap();
     // Its object is committed while the shard is looked at.
     *world.metadata.earlier.lock().unwrap() = Some(Answer::Chunk(None));
-    assert_eq!(world.store.standing(elsewhere, &named, &floors).await, Ok(Standing::Unnamed));
+    assert_eq!(world.store.standing(elsewhere, &named, &floors).await, Ok(ShardStatus::Unnamed));
     // A group that is silent may name it: it is kept.
-    world.metadata.trouble.send_replace(Trouble::Silent);
-    assert_eq!(standing(drive, &left).await, Standing::Young);
+    world.metadata.trouble.send_replace(ProposalFault::Silent);
+    assert_eq!(standing(drive, &left).await, ShardStatus::Young);
     assert!(world.store.standing(drive, &left, &floors).await.is_err());
-    world.metadata.trouble.send_replace(Trouble::None);
+    world.metadata.trouble.send_replace(ProposalFault::None);
     // The slot goes there: repair is about to write it, or has.
     world.metadata.set_map(|map| {
         map.drives.get_mut(&drive).unwrap().state = DriveState::Draining;
@@ -124,8 +124,8 @@ async fn a_shard_is_unnamed_once_nothing_can_come_to_name_it() {
         pg.slots[usize::from(shard.slot.0)].next = Some(elsewhere);
         pg.interval.0 += 1;
     });
-    assert_eq!(standing(elsewhere, &named).await, Standing::Named);
+    assert_eq!(standing(elsewhere, &named).await, ShardStatus::Named);
     world.delete("key").await;
-    assert_eq!(standing(drive, &named).await, Standing::Unnamed);
+    assert_eq!(standing(drive, &named).await, ShardStatus::Unnamed);
     assert!(world.metadata.map().drives.contains_key(&drive));
 }

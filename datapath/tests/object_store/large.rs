@@ -5,7 +5,7 @@ use crate::{
     world::{Choice, GROUP, World, body, bucket, collect, key, profile, put},
 };
 use ashlar_catalog::command::Walk;
-use ashlar_datapath::{Standing, WalkStep};
+use ashlar_datapath::{ShardStatus, WalkStep};
 use ashlar_placement::{DriveState, Group, begin_moves};
 use ashlar_types::{
     CompletedPart, CustomerKey, DriveId, FailureDomain, ObjectError, Profile, RangeRequest, SealWith,
@@ -140,8 +140,11 @@ async fn moving_shards_and_sweeping_a_drive_take_a_query_for_many_chunks() {
     let floors = world.store.floors().await.unwrap();
     answers(&world);
     let standings = world.store.standings(drive, &shards, &floors).await.unwrap();
-    assert_eq!((standings, answers(&world).len()), (vec![Standing::Named; shards.len()], 1));
-    assert_eq!(world.store.standings(DriveId(99), &shards[..1], &floors).await.unwrap(), [Standing::Young]);
+    assert_eq!((standings, answers(&world).len()), (vec![ShardStatus::Named; shards.len()], 1));
+    assert_eq!(
+        world.store.standings(DriveId(99), &shards[..1], &floors).await.unwrap(),
+        [ShardStatus::Young]
+    );
 
     world.metadata.set_map(|map| {
         map.drives.get_mut(&drive).unwrap().state = DriveState::Draining;

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 /// How proposals that carry a request id go wrong.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Trouble {
+pub enum ProposalFault {
     #[default]
     None,
     Unavailable,
@@ -37,7 +37,7 @@ pub struct Metadata {
     map: Mutex<Arc<ClusterMap>>,
     clock: Mutex<u64>,
     sequence: Mutex<u64>,
-    pub trouble: watch::Sender<Trouble>,
+    pub trouble: watch::Sender<ProposalFault>,
     /// Proposals that have arrived.
     pub proposals: watch::Sender<Vec<Command>>,
     /// What the next question is answered: as things were before the last change.
@@ -53,7 +53,7 @@ impl Metadata {
             map: Mutex::new(Arc::new(map)),
             clock: Mutex::new(1_000_000),
             sequence: Mutex::new(0),
-            trouble: watch::Sender::new(Trouble::None),
+            trouble: watch::Sender::new(ProposalFault::None),
             proposals: watch::Sender::new(Vec::new()),
             earlier: Mutex::default(),
             answers: Mutex::default(),
@@ -144,16 +144,16 @@ impl MetadataApi for Metadata {
         }
         let mut trouble = self.trouble.subscribe();
         self.proposals.send_modify(|proposals| proposals.push(command));
-        let now = *trouble.wait_for(|trouble| *trouble != Trouble::Held).await.unwrap();
+        let now = *trouble.wait_for(|trouble| *trouble != ProposalFault::Held).await.unwrap();
         match now {
-            Trouble::Unavailable | Trouble::Silent => {
+            ProposalFault::Unavailable | ProposalFault::Silent => {
                 Err(MetadataError::Unavailable { group, reason: "planned" })
             }
-            Trouble::AppliedInSilence => {
+            ProposalFault::AppliedInSilence => {
                 let _ = self.apply(request, partition);
                 Err(MetadataError::Ambiguous { group })
             }
-            Trouble::None | Trouble::Held => Ok(self.apply(request, partition)),
+            ProposalFault::None | ProposalFault::Held => Ok(self.apply(request, partition)),
         }
     }
 
@@ -170,7 +170,7 @@ impl MetadataApi for Metadata {
             return Ok(Answer::Limits(ashlar_types::tenant::Limits::default()));
         }
         assert_eq!(group, self.state.group());
-        if *self.trouble.borrow() == Trouble::Silent {
+        if *self.trouble.borrow() == ProposalFault::Silent {
             return Err(MetadataError::Unavailable { group, reason: "planned" });
         }
         let earlier = self.earlier.lock().unwrap().take();

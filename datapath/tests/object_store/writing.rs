@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{Drives, Faults, WATCHDOG},
-    metadata::Trouble,
+    metadata::ProposalFault,
     world::{
         Choice, GROUP, World, body, broken_body, ms, payload, profile, put, settle, while_time_passes, world,
         world_of,
@@ -379,7 +379,7 @@ async fn a_refused_condition_leaves_nothing() {
 #[tokio::test]
 async fn metadata_that_is_away_means_nothing_was_written() {
     let world = world();
-    world.metadata.trouble.send_replace(Trouble::Unavailable);
+    world.metadata.trouble.send_replace(ProposalFault::Unavailable);
     let refused = world.put("k", &world.bytes(30_000)).await;
     assert!(matches!(refused, Err(ObjectError::Unavailable(_))), "{refused:?}");
     world.until_nothing_is_left().await;
@@ -388,7 +388,7 @@ async fn metadata_that_is_away_means_nothing_was_written() {
 #[tokio::test]
 async fn an_ambiguous_commit_keeps_its_shards() {
     let world = world();
-    world.metadata.trouble.send_replace(Trouble::AppliedInSilence);
+    world.metadata.trouble.send_replace(ProposalFault::AppliedInSilence);
     let bytes = world.bytes(30_000);
     let refused = world.put("k", &bytes).await;
     assert!(matches!(refused, Err(ObjectError::Ambiguous(_))), "{refused:?}");
@@ -400,7 +400,7 @@ async fn an_ambiguous_commit_keeps_its_shards() {
 #[tokio::test]
 async fn a_client_that_goes_away_during_the_commit_does_not_undo_it() {
     let world = world();
-    world.metadata.trouble.send_replace(Trouble::Held);
+    world.metadata.trouble.send_replace(ProposalFault::Held);
     let bytes = world.bytes(30_000);
     let is_put = |command: &Command| matches!(command, Command::Partition(PartitionCommand::PutVersion(_)));
     tokio::select! {
@@ -408,7 +408,7 @@ async fn a_client_that_goes_away_during_the_commit_does_not_undo_it() {
         () = world.metadata.until_proposed(is_put, 1) => {}
     }
     settle().await;
-    world.metadata.trouble.send_replace(Trouble::None);
+    world.metadata.trouble.send_replace(ProposalFault::None);
     let committed = async {
         while world.open("k", Selection::Whole).await.is_err() {
             tokio::task::yield_now().await;

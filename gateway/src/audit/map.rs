@@ -1,13 +1,14 @@
 //! Cluster map changes for the audit log: settings, states and labels, without the slots derived from them.
 
-use ashlar_member::cluster::{settings::settings, upkeep::Upkeep};
+use ashlar_member::cluster::{settings::settings, upkeep::ClusterSettings};
 use ashlar_placement::ClusterMap;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 fn facts(map: &ClusterMap) -> BTreeMap<String, Value> {
-    let settings =
-        settings(map, &Upkeep::default()).into_iter().map(|setting| (setting.key, json!(setting.value)));
+    let settings = settings(map, &ClusterSettings::default())
+        .into_iter()
+        .map(|setting| (setting.key, json!(setting.value)));
     let nodes = map.nodes.iter().map(|(id, node)| (format!("node {id}"), json!(node)));
     let drives = map.drives.iter().map(|(id, drive)| {
         let label = map.classes.drive_labels.get(id);

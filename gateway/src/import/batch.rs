@@ -2,7 +2,7 @@
 
 use super::{
     key::KeyImport,
-    source::{Source, Traits, Trouble},
+    source::{ImportError, Source, Traits},
 };
 use crate::{
     gateway::Gateway,
@@ -107,10 +107,10 @@ impl Batch {
 
 impl Worker<'_> {
     /// Runs a step like `retrying`, within the concurrency that the source tolerates. Steps must not be nested.
-    pub(super) async fn step<T, F: Future<Output = Result<T, Trouble>>>(
+    pub(super) async fn step<T, F: Future<Output = Result<T, ImportError>>>(
         &self,
         step: impl Fn() -> F,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, ImportError> {
         self.retrying(|| async {
             let _permit = self.source.remote.throttle.admit().await;
             step().await
@@ -119,16 +119,16 @@ impl Worker<'_> {
     }
 
     /// Repeats a step while the source throttles it, and twice after another outage.
-    pub(super) async fn retrying<T, F: Future<Output = Result<T, Trouble>>>(
+    pub(super) async fn retrying<T, F: Future<Output = Result<T, ImportError>>>(
         &self,
         step: impl Fn() -> F,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, ImportError> {
         let (clock, mut pauses, mut throttled_at) = (&self.source.clock, RETRY_PAUSES.into_iter(), None);
         loop {
             let pause = match Box::pin(step()).await {
-                Err(Trouble::Source(error)) if is_throttled(&error) => {
+                Err(ImportError::Source(error)) if is_throttled(&error) => {
                     if Box::pin(self.source.server()).await.is_err() {
-                        return Err(Trouble::Busy(error));
+                        return Err(ImportError::Busy(error));
                     }
                     let now = clock.monotonic();
                     if now > *throttled_at.get_or_insert(now) + THROTTLED_MAX {
@@ -145,9 +145,9 @@ impl Worker<'_> {
 
     /// The reason for a version's failure. An outage fails the batch instead, unless the source answers other requests:
     /// an object that it has lost must not stop the import.
-    pub(super) async fn reason(&self, trouble: Trouble) -> Result<String, Failure> {
+    pub(super) async fn reason(&self, trouble: ImportError) -> Result<String, Failure> {
         if trouble.is_outage()
-            && (!matches!(trouble, Trouble::Source(_)) || self.source.server().await.is_err())
+            && (!matches!(trouble, ImportError::Source(_)) || self.source.server().await.is_err())
         {
             return Err(trouble.into());
         }

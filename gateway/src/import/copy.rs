@@ -3,7 +3,7 @@
 //! No version is committed unverified. Its bytes must give the source's ETag; where that is no MD5, as with many encrypted
 //! objects, a second download must give the same CRC-64/NVME.
 
-use super::{batch::Worker, key::own_id, lacking, source::Trouble};
+use super::{batch::Worker, key::own_id, lacking, source::ImportError};
 use crate::remotes::{
     Kind,
     listing::{Listed, extended},
@@ -50,8 +50,8 @@ pub(super) struct Outcome {
     pub(super) lacks: Vec<&'static str>,
 }
 
-fn refused<T>(why: &str) -> Result<T, Trouble> {
-    Err(Trouble::Refused(why.to_owned()))
+fn refused<T>(why: &str) -> Result<T, ImportError> {
+    Err(ImportError::Refused(why.to_owned()))
 }
 
 fn frames(bytes: ReadStream) -> BodyStream {
@@ -84,7 +84,7 @@ fn own_parts(size: u64) -> Vec<u64> {
 }
 
 impl Copying<'_> {
-    async fn check_rights(&self) -> Result<(), Trouble> {
+    async fn check_rights(&self) -> Result<(), ImportError> {
         let Worker { source, has_rights, .. } = self.worker;
         let check = || Box::pin(source.check_rights(self.key, &self.listed.version));
         // A lock that the keys may not read looks like none, and so do tags at Ashlar. Rights can differ by prefix.
@@ -95,7 +95,7 @@ impl Copying<'_> {
         }
     }
 
-    async fn metadata(&self, headers: &HeaderMap) -> Result<ObjectMetadata, Trouble> {
+    async fn metadata(&self, headers: &HeaderMap) -> Result<ObjectMetadata, ImportError> {
         let Worker { source, plan, .. } = self.worker;
         let mut metadata =
             object::metadata(headers, plan.bucket.as_ref().map_or("", |bucket| &bucket.owner))?;
@@ -111,7 +111,7 @@ impl Copying<'_> {
     }
 
     /// An object that is encrypted at the source is never stored in the clear.
-    fn seal(&self, headers: &HeaderMap) -> Result<SealWith, Trouble> {
+    fn seal(&self, headers: &HeaderMap) -> Result<SealWith, ImportError> {
         let Some(seal) =
             self.worker.seal.clone().or(headers.contains_key(ENCRYPTION).then_some(SealWith::Store))
         else {
@@ -124,10 +124,10 @@ impl Copying<'_> {
     }
 
     /// Stores it with this time. A dry run only checks that it could.
-    pub(super) async fn copy(&self, time: Timestamp) -> Result<Outcome, Trouble> {
+    pub(super) async fn copy(&self, time: Timestamp) -> Result<Outcome, ImportError> {
         let Listed { size, etag, .. } = self.listed.clone();
         check_time(self.listed.time, self.worker.gateway.member.env.clock.wall())
-            .map_err(|error| Trouble::Refused(error.message))?;
+            .map_err(|error| ImportError::Refused(error.message))?;
         let origin = Origin {
             version_id: own_id(self.listed),
             time,
@@ -150,7 +150,7 @@ impl Copying<'_> {
                     .import_command(bucket, put)
                     .await
                     .map(|_| Outcome::default())
-                    .map_err(Trouble::from)
+                    .map_err(ImportError::from)
             }
             _ if origin.etag.as_str().len() > 128
                 || !origin.etag.as_str().bytes().all(|byte| byte.is_ascii_graphic()) =>
@@ -165,10 +165,12 @@ impl Copying<'_> {
         };
         match copied {
             // An earlier attempt has stored it.
-            Err(Trouble::Here(ObjectError::ConditionalConflict)) => Ok(Outcome::default()),
-            Err(Trouble::Here(ObjectError::BadContentMd5 { .. } | ObjectError::BadChecksum(_))) => refused(
-                "the content that the source sends does not match its ETag or checksum, or differs between two downloads",
-            ),
+            Err(ImportError::Here(ObjectError::ConditionalConflict)) => Ok(Outcome::default()),
+            Err(ImportError::Here(ObjectError::BadContentMd5 { .. } | ObjectError::BadChecksum(_))) => {
+                refused(
+                    "the content that the source sends does not match its ETag or checksum, or differs between two downloads",
+                )
+            }
             copied => copied,
         }
     }
@@ -183,7 +185,7 @@ impl Copying<'_> {
         bucket: &'b BucketInfo,
         headers: &HeaderMap,
         origin: Origin,
-    ) -> Result<Arriving<'b>, Trouble> {
+    ) -> Result<Arriving<'b>, ImportError> {
         let metadata =
             ObjectMetadata { lineage: Some(self.lineage(origin)), ..self.metadata(headers).await? };
         Ok(Arriving { bucket, key: self.key, metadata, seal: self.seal(headers)? })
@@ -200,7 +202,7 @@ impl Copying<'_> {
             .filter(|count| (1..=PART_NUMBER_MAX).contains(count))
     }
 
-    async fn inspect(&self) -> Result<Outcome, Trouble> {
+    async fn inspect(&self) -> Result<Outcome, ImportError> {
         let headers = self.worker.source.read(Method::HEAD, self.key, self.listed, None).await?.headers;
         self.seal(&headers)?;
         // It may be archived.
@@ -210,13 +212,13 @@ impl Copying<'_> {
         Ok(Outcome::default())
     }
 
-    async fn copy_whole(&self, bucket: &BucketInfo, mut origin: Origin) -> Result<Outcome, Trouble> {
+    async fn copy_whole(&self, bucket: &BucketInfo, mut origin: Origin) -> Result<Outcome, ImportError> {
         let download = || Box::pin(self.worker.source.read(Method::GET, self.key, self.listed, None));
         let (reply, digest) = (download().await?, Arc::default());
         origin.crc64 = if let Some(md5) = origin.etag.md5() {
             let is_encrypted = reply.headers.contains_key(ENCRYPTION);
             match Box::pin(self.put(bucket, origin.clone(), reply, Some(md5), Arc::clone(&digest))).await {
-                Err(Trouble::Here(ObjectError::BadContentMd5 { .. })) if is_encrypted => lock(&digest).1,
+                Err(ImportError::Here(ObjectError::BadContentMd5 { .. })) if is_encrypted => lock(&digest).1,
                 put => return put.map(|()| Outcome::default()),
             }
         } else {
@@ -235,7 +237,7 @@ impl Copying<'_> {
         reply: Reply,
         md5: Option<[u8; 16]>,
         digest: Arc<Mutex<(u64, u64)>>,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ImportError> {
         let Worker { gateway, source, .. } = self.worker;
         origin.checksum =
             object::checksum(&reply.headers, false).filter(|whole| whole.kind == ChecksumKind::FullObject);
@@ -253,7 +255,7 @@ impl Copying<'_> {
     }
 
     /// `None` if they are unknown or beyond the limits of S3.
-    async fn part_sizes(&self) -> Result<Option<Vec<u64>>, Trouble> {
+    async fn part_sizes(&self) -> Result<Option<Vec<u64>>, ImportError> {
         let sizes = match self.parts_count() {
             None | Some(1) => vec![Some(self.listed.size)],
             Some(count) => {
@@ -268,7 +270,7 @@ impl Copying<'_> {
             .filter(|sizes| are_parts_of(sizes, self.listed.size)))
     }
 
-    async fn copy_parts(&self, bucket: &BucketInfo, mut origin: Origin) -> Result<Outcome, Trouble> {
+    async fn copy_parts(&self, bucket: &BucketInfo, mut origin: Origin) -> Result<Outcome, ImportError> {
         let Worker { gateway, source, .. } = self.worker;
         let headers = source.read(Method::HEAD, self.key, self.listed, None).await?.headers;
         let sizes = self.part_sizes().await?;
@@ -297,7 +299,7 @@ impl Copying<'_> {
         upload: (&BucketInfo, &ObjectKey, UploadId),
         sizes: &[u64],
         algorithm: ChecksumAlgorithm,
-    ) -> Result<bool, Trouble> {
+    ) -> Result<bool, ImportError> {
         let ranges =
             sizes.iter().scan(0, |start, size| Some(std::mem::replace(start, *start + size)..*start));
         let parts = stream::iter((1..).zip(ranges).collect::<Vec<(u16, _)>>()).map(|(number, range)| {
@@ -321,7 +323,7 @@ impl Copying<'_> {
         number: u16,
         range: Range<u64>,
         algorithm: ChecksumAlgorithm,
-    ) -> Result<(PieceTag, u64), Trouble> {
+    ) -> Result<(PieceTag, u64), ImportError> {
         let (Worker { gateway, source, .. }, piece) = (self.worker, piece(number, range.end - range.start));
         let put =
             |body| Box::pin(gateway.member.store.put_imported_part(upload, &piece, algorithm, frames(body)));
@@ -333,13 +335,13 @@ impl Copying<'_> {
         put(body).await.map_err(|error| interruption.or(error))
     }
 
-    async fn digest_there(&self) -> Result<(u64, u64), Trouble> {
+    async fn digest_there(&self) -> Result<(u64, u64), ImportError> {
         let source = &self.worker.source;
         source.digest(source.read(Method::GET, self.key, self.listed, None).await?).await
     }
 
     /// Reads the version from the drives and from the source.
-    pub(super) async fn compare(&self) -> Result<(), Trouble> {
+    pub(super) async fn compare(&self) -> Result<(), ImportError> {
         let (store, mut digest) = (&self.worker.gateway.member.store, (0, 0));
         let bucket = self.worker.plan.bucket.as_ref().ok_or(ObjectError::NoSuchBucket)?;
         let version =
@@ -358,7 +360,7 @@ impl Copying<'_> {
     }
 
     /// Finds what a version lacks whose key is left alone, and changes nothing.
-    pub(super) async fn examine(&self, info: &VersionInfo) -> Result<Outcome, Trouble> {
+    pub(super) async fn examine(&self, info: &VersionInfo) -> Result<Outcome, ImportError> {
         let (Worker { plan, source, .. }, here) = (self.worker, &info.metadata);
         let is_imported = here.lineage.as_deref().and_then(Lineage::import_run).is_some();
         let mut outcome = Outcome::default();
@@ -383,7 +385,7 @@ impl Copying<'_> {
     }
 
     /// Follows changes of the tags and the lock of a version that is here.
-    pub(super) async fn refresh(&self, info: &VersionInfo) -> Result<Outcome, Trouble> {
+    pub(super) async fn refresh(&self, info: &VersionInfo) -> Result<Outcome, ImportError> {
         let (Worker { gateway, plan, source, .. }, own) = (self.worker, changeable(&info.metadata));
         if info.delete_marker
             || self.listed.changeable.as_ref().map_or(plan.options.is_quick, |listed| *listed == own)

@@ -3,7 +3,7 @@
 use super::{
     batch::Worker,
     copy::{Copying, Outcome},
-    source::{KEY_VERSIONS_MAX, Listing, Trouble},
+    source::{ImportError, KEY_VERSIONS_MAX, Listing},
 };
 use crate::{
     remotes::{Kind, listing::Listed},
@@ -152,7 +152,7 @@ impl<'a> KeyImport<'a> {
                     worker.step(|| copying.refresh(info)).await
                 }
                 Some(info) if info.version_id != VersionId::Null => {
-                    Err(Trouble::Refused("a different version has its id here".to_owned()))
+                    Err(ImportError::Refused("a different version has its id here".to_owned()))
                 }
                 Some(_) if let Err(refusal) = worker.may_delete().await => Err(refusal),
                 null => {
@@ -198,7 +198,11 @@ impl<'a> KeyImport<'a> {
     }
 
     /// Records the result for a version, after the comparison of `--read`.
-    async fn record(&mut self, listed: &'a Listed, result: Result<Outcome, Trouble>) -> Result<(), Failure> {
+    async fn record(
+        &mut self,
+        listed: &'a Listed,
+        result: Result<Outcome, ImportError>,
+    ) -> Result<(), Failure> {
         let worker = self.worker;
         let copying = Copying { worker, key: self.key, listed };
         let result = match result {
@@ -255,7 +259,7 @@ impl<'a> KeyImport<'a> {
         Ok(has_deleted)
     }
 
-    async fn remove(&self, info: &VersionInfo) -> Result<ExceptionKind, Trouble> {
+    async fn remove(&self, info: &VersionInfo) -> Result<ExceptionKind, ImportError> {
         let Worker { gateway, plan, source, .. } = self.worker;
         let exists = || async {
             Ok(match info.version_id {
@@ -270,16 +274,16 @@ impl<'a> KeyImport<'a> {
             })
         };
         if self.worker.step(exists).await? {
-            return Err(Trouble::Refused("the source still serves it".to_owned()));
+            return Err(ImportError::Refused("the source still serves it".to_owned()));
         }
         if !plan.options.deletes {
             return Ok(ExceptionKind::Vanished);
         }
         if !self.failures.is_empty() {
-            return Err(Trouble::Refused("another version of its key has failed".to_owned()));
+            return Err(ImportError::Refused("another version of its key has failed".to_owned()));
         }
         if gateway.member.is_held().await {
-            return Err(Trouble::Refused("the restore of this cluster is not confirmed".to_owned()));
+            return Err(ImportError::Refused("the restore of this cluster is not confirmed".to_owned()));
         }
         self.worker.may_delete().await?;
         self.worker.change(info, None).await.map(|()| ExceptionKind::Deleted)
@@ -334,9 +338,9 @@ impl<'a> KeyImport<'a> {
 
 impl Worker<'_> {
     /// MFA delete may have been enabled since the run began.
-    async fn may_delete(&self) -> Result<(), Trouble> {
+    async fn may_delete(&self) -> Result<(), ImportError> {
         match self.gateway.has_mfa_delete(&self.plan.name).await? {
-            true => Err(Trouble::Refused(
+            true => Err(ImportError::Refused(
                 "the bucket has MFA delete, so no version is deleted or replaced".into(),
             )),
             false => Ok(()),
@@ -344,7 +348,7 @@ impl Worker<'_> {
     }
 
     /// Sets the tags and the lock of a version, or deletes it. Does nothing in a dry run.
-    pub(super) async fn change(&self, info: &VersionInfo, to: Option<Changeable>) -> Result<(), Trouble> {
+    pub(super) async fn change(&self, info: &VersionInfo, to: Option<Changeable>) -> Result<(), ImportError> {
         let Some((bucket, run)) = self.plan.target() else { return Ok(()) };
         let operation = if to.is_some() { "IMPORT.PUT.OBJECT" } else { "IMPORT.DELETE.OBJECT" };
         let change = ImportCommand::Change {

@@ -5,7 +5,7 @@ mod differences;
 use super::{
     Plan,
     key::exception,
-    source::{Source, Trouble},
+    source::{ImportError, Source},
 };
 use crate::{gateway::Gateway, remotes::Kind, replication::Failure};
 use ashlar_catalog::{
@@ -108,7 +108,7 @@ impl Plan {
 }
 
 impl SettingsImport<'_> {
-    async fn copy(&mut self, name: &str) -> Result<Remark, Trouble> {
+    async fn copy(&mut self, name: &str) -> Result<Remark, ImportError> {
         let hash =
             |document: &String| *blake3::hash(settings::canonical(name, document).as_bytes()).as_bytes();
         let before = self.imported.get(name).copied();
@@ -118,7 +118,7 @@ impl SettingsImport<'_> {
         let here = self.documents.get(name).filter(is_set).map(hash);
         let note = |text: &str| Ok(Some((ExceptionKind::Note, text.to_owned())));
         let there = match self.read(name).await {
-            Err(Trouble::Refused(why)) if here != before && here.is_some() => {
+            Err(ImportError::Refused(why)) if here != before && here.is_some() => {
                 return note(&format!("it was set here, and the source's cannot be used: {why}"));
             }
             there => there?,
@@ -132,7 +132,9 @@ impl SettingsImport<'_> {
                 return Ok(Some((ExceptionKind::Vanished, "removed at the source".to_owned())));
             }
             Some(_) if name == LIFECYCLE && crate::mfa_delete::is_set(&self.documents) => {
-                return Err(Trouble::Refused("a bucket with MFA delete cannot have lifecycle rules".into()));
+                return Err(ImportError::Refused(
+                    "a bucket with MFA delete cannot have lifecycle rules".into(),
+                ));
             }
             _ => {
                 if let Some((bucket, _)) = self.plan.target() {
@@ -154,13 +156,13 @@ impl SettingsImport<'_> {
     }
 
     /// The source's document, if it can be used here.
-    async fn read(&self, name: &str) -> Result<Option<String>, Trouble> {
+    async fn read(&self, name: &str) -> Result<Option<String>, ImportError> {
         let (member, bucket) = (&self.gateway.member, self.plan.name.as_str());
         let document = self.source.setting(name).await?;
         let document = match name {
             PUBLIC_ACCESS => standard_block(document),
             POLICY if self.source.remote.kind == Kind::Minio => translate_bucket_policy(&document)
-                .map_err(Trouble::Refused)?
+                .map_err(ImportError::Refused)?
                 .text
                 .map_or(document, Bytes::from),
             _ => document,
@@ -172,7 +174,7 @@ impl SettingsImport<'_> {
             && let Some(seal) = settings::default_encryption(&document)
             && let Err(error) = member.store.keyring().check_present(&seal)
         {
-            return Err(Trouble::Refused(match (seal, error) {
+            return Err(ImportError::Refused(match (seal, error) {
                 (SealWith::Named(key), ObjectError::NoNamedKey) => format!(
                     "there is no key {0} here; add it with `ashlar key new FILE --name {0}`, and import again",
                     NamedKey::bare(&key.id)
@@ -189,7 +191,7 @@ impl SettingsImport<'_> {
                     .get(PUBLIC_ACCESS)
                     .is_some_and(|block| settings::blocks_public_policy(block))
             {
-                return Err(Trouble::Refused(
+                return Err(ImportError::Refused(
                     "it is public, and the bucket blocks public policies".to_owned(),
                 ));
             }
@@ -201,14 +203,14 @@ impl SettingsImport<'_> {
                     .map_err(query_error)?
                     .is_none()
                 {
-                    return Err(Trouble::Refused(format!("there is no user {id}")));
+                    return Err(ImportError::Refused(format!("there is no user {id}")));
                 }
             }
         }
         Ok(Some(document))
     }
 
-    async fn check_manual(&self, name: &str, how: &str) -> Result<Remark, Trouble> {
+    async fn check_manual(&self, name: &str, how: &str) -> Result<Remark, ImportError> {
         let (gateway, source) = (self.gateway, &self.source);
         let mut how = how.to_owned();
         let is_there = match name {

@@ -36,7 +36,7 @@ const SETTING_LEN_MAX: usize = 2 << 20;
 
 /// Why a step for one version failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Trouble {
+pub(super) enum ImportError {
     #[error("the source: {0}")]
     Source(#[from] Error),
     /// The source throttles listings too, so the whole batch waits.
@@ -48,7 +48,7 @@ pub(super) enum Trouble {
     Refused(String),
 }
 
-impl From<S3Error> for Trouble {
+impl From<S3Error> for ImportError {
     fn from(error: S3Error) -> Self {
         Self::Refused(
             error
@@ -59,7 +59,7 @@ impl From<S3Error> for Trouble {
     }
 }
 
-impl Trouble {
+impl ImportError {
     pub(super) fn is_outage(&self) -> bool {
         match self {
             Self::Source(error) | Self::Busy(error) => error.is_outage(),
@@ -69,8 +69,8 @@ impl Trouble {
     }
 }
 
-impl From<Trouble> for Failure {
-    fn from(trouble: Trouble) -> Self {
+impl From<ImportError> for Failure {
+    fn from(trouble: ImportError) -> Self {
         Self { is_outage: trouble.is_outage(), ..Self::refused(trouble.to_string()) }
     }
 }
@@ -103,8 +103,8 @@ pub(super) struct Source {
 pub(super) struct Interruption(Arc<Mutex<Option<Error>>>);
 
 impl Interruption {
-    pub(super) fn or(&self, error: ObjectError) -> Trouble {
-        lock(&self.0).take().map_or(Trouble::Here(error), Trouble::Source)
+    pub(super) fn or(&self, error: ObjectError) -> ImportError {
+        lock(&self.0).take().map_or(ImportError::Here(error), ImportError::Source)
     }
 }
 
@@ -113,9 +113,9 @@ fn has_status(error: &Error, wanted: u16) -> bool {
 }
 
 /// Names what a lack of rights is about.
-pub(super) fn denied(error: Error, what: &str) -> Trouble {
+pub(super) fn denied(error: Error, what: &str) -> ImportError {
     if error.has_code("AccessDenied") {
-        Trouble::Refused(format!("the remote's keys may not read {what}; they need s3:Get* and s3:List*"))
+        ImportError::Refused(format!("the remote's keys may not read {what}; they need s3:Get* and s3:List*"))
     } else {
         error.into()
     }
@@ -142,7 +142,7 @@ impl Source {
         Ok(Self { remote, bucket: encoded(&options.bucket), traits, clock })
     }
 
-    async fn read_traits(&self) -> Result<Traits, Trouble> {
+    async fn read_traits(&self) -> Result<Traits, ImportError> {
         let versioning = self.setting("versioning").await?;
         let versioning =
             match settings::content(&versioning)?.as_ref().and_then(|root| root.child_text("Status")) {
@@ -205,7 +205,7 @@ impl Source {
         }
     }
 
-    pub(super) async fn setting(&self, name: &str) -> Result<Bytes, Trouble> {
+    pub(super) async fn setting(&self, name: &str) -> Result<Bytes, ImportError> {
         let is_listing = |document: &[u8]| {
             String::from_utf8_lossy(&document[..document.len().min(80)]).contains("<ListBucketResult")
         };
@@ -299,7 +299,7 @@ impl Source {
         key: &ObjectKey,
         listed: &Listed,
         range: Option<Range<u64>>,
-    ) -> Result<Reply, Trouble> {
+    ) -> Result<Reply, ImportError> {
         let (mut headers, target) = (HeaderMap::new(), self.target(key, &listed.version, ""));
         match &range {
             Some(Range { start, end }) => headers.insert(
@@ -319,7 +319,7 @@ impl Source {
             .as_ref()
             .is_err_and(|error| has_status(error, 400) && error.to_string().contains("ncryption"))
         {
-            return Err(Trouble::Refused(
+            return Err(ImportError::Refused(
                 "it is encrypted with a customer's key (SSE-C), so only that key's owner can copy it"
                     .to_owned(),
             ));
@@ -329,7 +329,7 @@ impl Source {
         if reply.header("etag").is_some_and(|etag| ETag::parse(etag) != listed.etag)
             || reply.header("content-length").is_some_and(|found| found.parse() != Ok(len))
         {
-            return Err(Trouble::Refused(
+            return Err(ImportError::Refused(
                 "it has changed at the source since it was listed; run the import again".to_owned(),
             ));
         }
@@ -352,7 +352,7 @@ impl Source {
     }
 
     /// The size and the CRC-64/NVME of the content.
-    pub(super) async fn digest(&self, reply: Reply) -> Result<(u64, u64), Trouble> {
+    pub(super) async fn digest(&self, reply: Reply) -> Result<(u64, u64), ImportError> {
         let (mut body, interruption) = self.body(reply);
         let mut digest = (0, 0);
         while let Some(bytes) = body.try_next().await.map_err(|error| interruption.or(error))? {
@@ -386,7 +386,7 @@ impl Source {
         key: &ObjectKey,
         version: &str,
         name: &str,
-    ) -> Result<Option<Element>, Trouble> {
+    ) -> Result<Option<Element>, ImportError> {
         let document = self.optional(&self.target(key, version, &format!("{name}="))).await;
         Ok(settings::content(&document.map_err(|error| denied(error, &format!("its {name}")))?)?)
     }
@@ -395,7 +395,7 @@ impl Source {
         &self,
         key: &ObjectKey,
         version: &str,
-    ) -> Result<Vec<(String, String)>, Trouble> {
+    ) -> Result<Vec<(String, String)>, ImportError> {
         Ok(self
             .subresource(key, version, "tagging")
             .await?
@@ -403,7 +403,7 @@ impl Source {
     }
 
     /// Stores silently omit tags and locks from their responses if the keys may not read them.
-    pub(super) async fn check_rights(&self, key: &ObjectKey, version: &str) -> Result<(), Trouble> {
+    pub(super) async fn check_rights(&self, key: &ObjectKey, version: &str) -> Result<(), ImportError> {
         for name in &["tagging", "retention", "legal-hold"][..if self.traits.has_lock { 3 } else { 1 }] {
             self.subresource(key, version, name).await?;
         }

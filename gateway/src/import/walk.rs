@@ -5,7 +5,7 @@
 
 use super::{
     Batch, Plan,
-    source::{KEY_VERSIONS_MAX, Listing, PAGE, Source, Trouble},
+    source::{ImportError, KEY_VERSIONS_MAX, Listing, PAGE, Source},
 };
 use crate::{
     gateway::Gateway,
@@ -48,7 +48,7 @@ impl SecondListing {
         &mut self,
         source: &Source,
         next: Option<&String>,
-    ) -> Result<Option<String>, Trouble> {
+    ) -> Result<Option<String>, ImportError> {
         while let Some(marker) = self.marker.as_ref().filter(|_| self.keys.is_empty()) {
             let page;
             (page, self.marker) = source.second_page(marker).await?;
@@ -110,7 +110,7 @@ impl<'a> Walk<'a> {
         Ok(Some(Batch { plan: self.plan.clone(), phase: self.phase, keys, to: self.position.clone() }))
     }
 
-    async fn source_keys(&mut self) -> Result<Vec<(String, Vec<Listed>)>, Trouble> {
+    async fn source_keys(&mut self) -> Result<Vec<(String, Vec<Listed>)>, ImportError> {
         let (mut keys, mut count, mut bytes) = (Vec::new(), 0, 0_u64);
         while count < BATCH_VERSIONS && bytes < BATCH_BYTES {
             self.fill().await?;
@@ -138,7 +138,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Until the first key is whole.
-    async fn fill(&mut self) -> Result<(), Trouble> {
+    async fn fill(&mut self) -> Result<(), ImportError> {
         let listing = if self.phase == Phase::Objects { Listing::Objects } else { Listing::Versions };
         while let Some(marker) = self.marker.as_ref().filter(|_| self.keys.len() < 2) {
             let page;

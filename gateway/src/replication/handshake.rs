@@ -15,7 +15,7 @@ use ashlar_types::{
 const AGE_SLACK_MS: u64 = 60_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum DestinationState {
     Verified,
     /// The destination answers, but has no handshake.
     Unverified,
@@ -25,7 +25,7 @@ pub enum Standing {
     Stopped(String),
 }
 
-impl Standing {
+impl DestinationState {
     pub fn error(&self) -> Option<&str> {
         match self {
             Self::Verified | Self::Unverified => None,
@@ -38,8 +38,8 @@ impl Standing {
     }
 }
 
-fn refilling() -> Standing {
-    Standing::Stopped("the destination is being refilled".into())
+fn refilling() -> DestinationState {
+    DestinationState::Stopped("the destination is being refilled".into())
 }
 
 /// Judges the answer to a probe. Returns the standing, and the change that the route has to record.
@@ -47,8 +47,8 @@ pub(super) fn judge(
     state: &LaneState,
     route: &Route,
     probed: Result<Option<Handshake>, Failure>,
-) -> (Standing, Option<Met>) {
-    let doubt = |why: String| (Standing::Stopped(why), (!route.is_doubted).then_some(Met::Other));
+) -> (DestinationState, Option<Met>) {
+    let doubt = |why: String| (DestinationState::Stopped(why), (!route.is_doubted).then_some(Met::Other));
     let replaced = || {
         doubt(format!(
             "the destination is another bucket or cluster than before, and may belong to somebody else. If it is right, run \
@@ -59,10 +59,10 @@ pub(super) fn judge(
     let answer = match probed {
         Err(Failure { why, is_gone: true, .. }) => return doubt(why),
         Err(Failure { why, is_outage: true, .. }) if !route.is_doubted => {
-            return (Standing::Unreachable(why), None);
+            return (DestinationState::Unreachable(why), None);
         }
-        Err(Failure { why, .. }) => return (Standing::Stopped(why), None),
-        Ok(None) if route.peer.is_none() && !route.is_doubted => return (Standing::Unverified, None),
+        Err(Failure { why, .. }) => return (DestinationState::Stopped(why), None),
+        Ok(None) if route.peer.is_none() && !route.is_doubted => return (DestinationState::Unverified, None),
         Ok(None) => return replaced(),
         Ok(Some(answer)) => answer,
     };
@@ -79,16 +79,17 @@ pub(super) fn judge(
             (standing, met.filter(|_| route.peer.is_some()))
         }
         Some(known) if known != answer.peer => (refilling(), Some(Met::Refill(Some(answer.peer)))),
-        Some(known) => {
-            (Standing::Verified, (route.is_doubted || route.peer.is_none()).then_some(Met::Same(known)))
-        }
+        Some(known) => (
+            DestinationState::Verified,
+            (route.is_doubted || route.peer.is_none()).then_some(Met::Same(known)),
+        ),
     }
 }
 
 impl Gateway {
     /// Asks the destination of a lane, and records a change. A restored one gets a new lane.
     #[ashlar_runtime::boxed]
-    pub async fn verify(&self, state: &LaneState) -> Result<Standing, ObjectError> {
+    pub async fn verify(&self, state: &LaneState) -> Result<DestinationState, ObjectError> {
         let (bucket, to) = (&state.bucket, &state.lane.destination);
         if !self.member.has(Feature::VerifiedReplication) {
             let rules = self.replication_rules(bucket).await?.unwrap_or_default();
@@ -101,20 +102,22 @@ impl Gateway {
         }
         if is_pair && self.site_nearby().await?.is_none() && self.site().await?.0.is_none() {
             self.replicate(bucket, ReplicationCommand::Pair(None)).await?;
-            return Ok(Standing::Stopped("the sites are no longer paired".into()));
+            return Ok(DestinationState::Stopped("the sites are no longer paired".into()));
         }
         let is_restored = || is_pair && route.own_restore != self.member.restore_count();
         if is_restored() {
             self.member.refresh_upkeep().await;
         }
         if is_pair && self.member.restore_hold() != Hold::No {
-            return Ok(Standing::Stopped(
+            return Ok(DestinationState::Stopped(
                 "this site was restored, and sends nothing until `ashlar restore confirm`".into(),
             ));
         }
         let (standing, met) = match judge(state, &route, self.probe(bucket, &settings.rules, to).await) {
-            (Standing::Verified | Standing::Unreachable(_), _) if is_restored() => (
-                Standing::Stopped("this site was restored, and its versions are being checked".into()),
+            (DestinationState::Verified | DestinationState::Unreachable(_), _) if is_restored() => (
+                DestinationState::Stopped(
+                    "this site was restored, and its versions are being checked".into(),
+                ),
                 Some(Met::Restored(self.member.restore_count())),
             ),
             judged => judged,

@@ -2,7 +2,7 @@
 
 use super::{
     compare::difference,
-    handshake::{Standing, judge},
+    handshake::{DestinationState, judge},
     link::Failure,
 };
 use crate::gateway::Gateway;
@@ -140,7 +140,7 @@ impl Gateway {
                 .await
                 .unwrap_or_else(|_| Ok(silent("no answer in time")))?,
         };
-        if let (Standing::Unreachable(why), Some(remote)) = (&standing, &to.remote) {
+        if let (DestinationState::Unreachable(why), Some(remote)) = (&standing, &to.remote) {
             lock(down).entry(remote.clone()).or_default().push(why.clone());
         }
         let (failed, skipped) = self.troubled_rows(state).await?;
@@ -152,7 +152,7 @@ impl Gateway {
         report.left_out = left_out(&rules, to, receives);
         report.recovery_point_ms = standing.recovery_point(state).map(|point| point.0);
         (report.verified, report.error) =
-            (standing == Standing::Verified, standing.error().unwrap_or_default().to_owned());
+            (standing == DestinationState::Verified, standing.error().unwrap_or_default().to_owned());
         Ok(())
     }
 

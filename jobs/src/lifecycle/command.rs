@@ -1,6 +1,6 @@
 //! Builds the command that expires or transitions a batch of versions.
 
-use super::Over;
+use super::DueVersion;
 use ashlar_catalog::command::{AgeStep, SeenKey, SeenVersion};
 use ashlar_types::Feature;
 
@@ -8,12 +8,12 @@ use ashlar_types::Feature;
 ///
 /// Below feature level 5 the command names a version and nothing that the rules relied on, so a change between the
 /// read and the apply goes unnoticed.
-pub(super) fn step(versions: &[Over], feature_level: u32, salt: u128) -> AgeStep {
+pub(super) fn step(versions: &[DueVersion], feature_level: u32, salt: u128) -> AgeStep {
     if !Feature::GuardedExpiry.is_enabled_at(feature_level) {
         let versions = versions.iter().map(|over| over.expiry.clone()).collect();
         return AgeStep::Expire { versions, looked: Vec::new(), salt };
     }
-    let seen = |over: &Over| SeenVersion {
+    let seen = |over: &DueVersion| SeenVersion {
         sequence: over.expiry.sequence,
         fingerprint: over.fingerprint,
         due: over.expiry.due,

@@ -1,6 +1,6 @@
 //! Previews what lifecycle rules would delete, and starts the rules that an earlier build stored.
 
-use super::{DOCUMENT, Over, now, over, query};
+use super::{DOCUMENT, DueVersion, now, over, query};
 use crate::context::Context;
 use ashlar_catalog::{
     ask,
@@ -81,7 +81,7 @@ pub async fn plan(
                 reply.colder += 1;
                 continue;
             }
-            let Over { expiry, version, size, rule, .. } = found;
+            let DueVersion { expiry, version, size, rule, .. } = found;
             reply.versions += 1;
             reply.bytes += size;
             if reply.examples.len() < EXAMPLES {

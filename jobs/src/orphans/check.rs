@@ -1,7 +1,7 @@
 //! Checks the shards of a drive against the metadata, for the orphan sweep and for `ashlar check`.
 
 use crate::context::Context;
-use ashlar_datapath::{Floors, ShardError, Standing};
+use ashlar_datapath::{Floors, ShardError, ShardStatus};
 use ashlar_member::{archive::ArchiveError, cluster::hold::UNTIL_CONFIRMED};
 use ashlar_storage::{DriveStore, DriveUsage, ShardCopy, StoreError};
 use ashlar_types::{BucketId, DriveId, ObjectError, ShardId, ShardMeta, Timestamp};
@@ -17,9 +17,9 @@ const DELETES_MAX: usize = 8;
 /// The shards of a drive, by whether the metadata references them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    pub shards: BTreeMap<Standing, u64>,
+    pub shards: BTreeMap<ShardStatus, u64>,
     /// Of their payload.
-    pub bytes: BTreeMap<Standing, u64>,
+    pub bytes: BTreeMap<ShardStatus, u64>,
     /// The shards and bytes of the metadata archive that are kept. They are in no other count.
     pub archive: (u64, u64),
 }
@@ -152,19 +152,19 @@ impl Context {
             next,
         };
         for ((stat, copy), standing) in copies.into_iter().zip(standings) {
-            if stat.meta.bucket == BucketId::ARCHIVE && standing != Standing::Unnamed {
+            if stat.meta.bucket == BucketId::ARCHIVE && standing != ShardStatus::Unnamed {
                 page.books.archive = (page.books.archive.0 + 1, page.books.archive.1 + stat.len);
-                if standing == Standing::BeforeRestore {
+                if standing == ShardStatus::BeforeRestore {
                     page.archives.push((stat.meta, copy));
                 }
                 continue;
             }
             *page.books.shards.entry(standing).or_default() += 1;
             *page.books.bytes.entry(standing).or_default() += stat.len;
-            if standing == Standing::BeforeRestore {
+            if standing == ShardStatus::BeforeRestore {
                 page.before_restore.push((stat.meta.id, copy));
             }
-            if standing == Standing::Unnamed
+            if standing == ShardStatus::Unnamed
                 && let Some(clock) = floors.clock(stat.meta.group)
             {
                 page.unnamed.push((stat.meta.id, copy, clock));

@@ -13,7 +13,7 @@ use ashlar_catalog::{
 use ashlar_gateway::{
     gateway::Gateway,
     remotes::Kind,
-    replication::{Batch, Standing},
+    replication::{Batch, DestinationState},
 };
 use ashlar_proto::node::WorkReply;
 use ashlar_runtime::{TaskHandle, sync::lock};
@@ -58,7 +58,7 @@ struct Status {
     lease_end: Duration,
     /// As the job saw it last.
     state: LaneState,
-    standing: Standing,
+    standing: DestinationState,
     /// By the group's clock: when the destination last answered this task.
     answered: Option<Timestamp>,
     /// Since the job has last asked.
@@ -81,7 +81,7 @@ impl LaneTask {
         let status = Status {
             lease_end: context.now() + LEASE,
             state: state.clone(),
-            standing: Standing::Stopped(String::new()),
+            standing: DestinationState::Stopped(String::new()),
             answered: None,
             done: 0,
             error: None,

@@ -6,7 +6,7 @@ use crate::{
     packed::{pack, unpack},
     runner::{Backlog, Batch, Job, JobError, Pacing, Pausing, Record, Schedule, Scope, Spec, Step, Urgency},
 };
-use ashlar_datapath::{Found, Standing};
+use ashlar_datapath::{Found, ShardStatus};
 use ashlar_member::cluster::hold::{Hold, Searched, drive_setting};
 use ashlar_types::{DriveId, ObjectError, ShardId, ShardStat};
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -62,7 +62,7 @@ impl Job<Context> for Search {
             let found = member.store.relocate(drive, &shard).await?;
             let is_later = found == Found::Unreferenced
                 && !shard.meta.id.chunk.blob.is_archive()
-                && member.store.standing(drive, &shard.meta, &floors).await? == Standing::BeforeRestore;
+                && member.store.standing(drive, &shard.meta, &floors).await? == ShardStatus::BeforeRestore;
             Ok::<_, ObjectError>((found, is_later.then_some(shard.len)))
         });
         let judged: Vec<_> = judged.buffered(QUESTIONS).try_collect().await?;

@@ -25,7 +25,7 @@ pub const FULL_PERCENT: u64 = 85;
 
 /// In bytes on drives.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Room {
+pub struct SpaceEstimate {
     pub budget: u64,
     pub old_copies: u64,
     /// The capacity of the drives that take the new copies.
@@ -84,7 +84,7 @@ pub(super) fn unsafe_place(member: &Member, map: &ClusterMap) -> Option<String> 
     })
 }
 
-impl Room {
+impl SpaceEstimate {
     pub fn of(member: &Member, map: &ClusterMap, sizes: &Sizes) -> Self {
         let drives: BTreeSet<DriveId> = successors(map).flat_map(|id| map.drives_of(id)).collect();
         let reported = || drives.iter().filter_map(|drive| member.health.drive(*drive));
@@ -173,7 +173,7 @@ mod tests {
         let group = |bytes| GroupSizes { bytes: [(OLD, bytes)].into(), ..GroupSizes::default() };
         let groups = [(GroupId(1), group(9000)), (GroupId(2), group(9000)), (GroupId(3), group(0))].into();
         let sizes = Sizes { groups, ..Sizes::default() };
-        let allowance = |room: Room, former| {
+        let allowance = |room: SpaceEstimate, former| {
             room.allowance(
                 &map,
                 &sizes,
@@ -181,9 +181,9 @@ mod tests {
                 &OldCopies { former: [(OLD, former)].into(), ..OldCopies::default() },
             )
         };
-        let room = Room { budget: 8000, old_copies: 0, capacity: 80_000, used: 36_000 };
+        let room = SpaceEstimate { budget: 8000, old_copies: 0, capacity: 80_000, used: 36_000 };
         assert_eq!([0, 500, 2000].map(|former| allowance(room, former)), [2000, 1500, 0]);
-        assert_eq!(allowance(Room { old_copies: 8000, ..room }, 0), 0);
-        assert_eq!([67_600, 68_000].map(|used| allowance(Room { used, ..room }, 0)), [100, 0]);
+        assert_eq!(allowance(SpaceEstimate { old_copies: 8000, ..room }, 0), 0);
+        assert_eq!([67_600, 68_000].map(|used| allowance(SpaceEstimate { used, ..room }, 0)), [100, 0]);
     }
 }

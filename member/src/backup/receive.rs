@@ -3,7 +3,7 @@
 //! A file gets its name when it is complete and durable, and `backup.json` is replaced last, so an
 //! interrupted backup leaves the one before it usable.
 
-use super::{BackupError, IDENTITY, Made, Manifest, Origin, claim, finish};
+use super::{BackupError, BackupSummary, IDENTITY, Manifest, Origin, claim, finish};
 use ashlar_metadata::node::copying::{Copy, is_sound};
 use ashlar_proto::admin::ReceiveBackupReply as Piece;
 use ashlar_runtime::{Disk, DiskFile, OpenMode};
@@ -85,7 +85,7 @@ impl<'a> Receiver<'a> {
         self.copies.extend(last.group.map(copy));
     }
 
-    pub fn finish(self) -> Result<Made, BackupError> {
+    pub fn finish(self) -> Result<BackupSummary, BackupError> {
         if self.open.is_some() || self.copies.is_empty() {
             let source = io::Error::other("the node ended the backup early");
             return Err(BackupError::Receive { path: self.dir.to_owned(), source });

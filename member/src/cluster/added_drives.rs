@@ -23,7 +23,7 @@ use crate::{
     },
     text::with_causes,
 };
-use ashlar_metadata::node::anew::history_of;
+use ashlar_metadata::node::recover::history_of;
 use ashlar_placement as placement;
 use ashlar_placement::{ClusterMap, Drive};
 use ashlar_runtime::{Disk, OpenMode, RngExt};

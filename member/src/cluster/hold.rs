@@ -5,7 +5,7 @@
 
 use super::{error::ChangeError, upkeep::JOB_RECORD};
 use crate::{member::Member, text::listed};
-use ashlar_metadata::node::anew::history_of;
+use ashlar_metadata::node::recover::history_of;
 use ashlar_placement::DriveState;
 use ashlar_proto::admin::{ConfirmRestoreRequest, RestoreReport};
 use ashlar_types::{DriveId, Feature, GroupId, Timestamp};

@@ -1,7 +1,7 @@
 //! Which objects are stored in the metadata: those up to `inline-max`, unless a metadata disk of their group is
 //! filling up.
 
-use crate::{cluster::upkeep::Upkeep, size::parse_size};
+use crate::{cluster::upkeep::ClusterSettings, size::parse_size};
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::DiskUsage;
 use ashlar_types::{
@@ -42,7 +42,7 @@ pub(crate) fn is_filling(was: bool, metadata: DiskUsage, drives: &[(u64, u64)]) 
 /// The limit of each group, given the nodes whose metadata disks are filling up.
 pub(crate) fn limits(
     map: &ClusterMap,
-    upkeep: &Upkeep,
+    upkeep: &ClusterSettings,
     filling: &BTreeSet<NodeId>,
 ) -> BTreeMap<GroupId, u64> {
     let max = upkeep.get(SETTING).and_then(|text| parse_size(&text).ok()).unwrap_or(INLINE_MAX);
@@ -85,7 +85,7 @@ mod tests {
             labels: Labels::default(),
             state: NodeState::Member,
         };
-        let (mut map, upkeep) = (ClusterMap::forming(ClusterId(1), node), Upkeep::default());
+        let (mut map, upkeep) = (ClusterMap::forming(ClusterId(1), node), ClusterSettings::default());
         let on = |node| vec![ReplicaId { node: NodeId(node), incarnation: Incarnation(1) }];
         map.groups.insert(GroupId(1), Group { voters: on(2), learners: on(1) });
         map.groups.insert(GroupId(2), Group { voters: on(1), learners: on(2) });

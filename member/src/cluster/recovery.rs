@@ -8,7 +8,7 @@ use crate::{
 use ashlar_catalog::{command::SystemCommand, state::Restart};
 use ashlar_metadata::node::{
     GroupStatus, LastEntry, Role,
-    anew::{NoHistoryLeft, incarnation_at, new_history},
+    recover::{NoHistoryLeft, incarnation_at, new_history},
 };
 use ashlar_placement::{ClusterMap, Group};
 use ashlar_types::{Feature, GroupId, MapEpoch, MissingFeature, NodeId, ReplicaId};
@@ -100,7 +100,7 @@ impl Member {
             let (id, restart) =
                 new_history(map, roster.highest(), (self.identity.node, &[group]), &*self.env.rng)?;
             let settings = vec![(hold::SETTING.into(), id.incarnation.0.to_string())];
-            self.metadata_node.begin_anew(group, id.incarnation, Restart { settings, ..restart }).await?
+            self.metadata_node.recover_group(group, id.incarnation, Restart { settings, ..restart }).await?
         } else {
             let known = self.change_map(|_| Ok::<_, ChangeError>(())).await?;
             let incarnation = incarnation_at(MapEpoch(known.epoch.0 + 1));
@@ -110,7 +110,7 @@ impl Member {
             let split = self.range_notes(Note::Split, group).into_keys().collect();
             let id = self
                 .metadata_node
-                .begin_anew(group, incarnation, Restart { split, ..Restart::default() })
+                .recover_group(group, incarnation, Restart { split, ..Restart::default() })
                 .await?;
             let listed = self.list_alone(group, id).await;
             // If the map was not updated, the next attempt resumes from here.
@@ -123,7 +123,7 @@ impl Member {
 
     /// Waits for the election, so that the next command finds a leader.
     async fn reopen(&self, group: GroupId, id: ReplicaId) -> Result<(), RecoveryError> {
-        self.metadata_node.open_anew(group, id).await?;
+        self.metadata_node.open_recovered(group, id).await?;
         let end = self.env.clock.monotonic() + ELECTION_MAX;
         while !self.leads(group) && self.env.clock.monotonic() < end {
             self.env.clock.sleep(ELECTION_MAX / 100).await;

@@ -4,7 +4,7 @@
 //! restored map gets what it lacks from it: from the restoring node's roster at once, from the others' when they start.
 
 use super::identity::{IdentityDrive, write_durably};
-use ashlar_metadata::node::anew::history_of;
+use ashlar_metadata::node::recover::history_of;
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};
 use ashlar_runtime::{Disk, OpenMode};
 use ashlar_types::{ClusterId, DriveId, DriveUuid, Feature, MapEpoch, NodeId};

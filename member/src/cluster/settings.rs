@@ -13,9 +13,9 @@ use crate::{
         error::ChangeError,
         group_count, inline, split_limits,
         upkeep::{
-            AES256, AUDIT_BUCKET, BACKGROUND, BACKUP_GRACE, BACKUP_GRACE_DEFAULT, DEFAULT_ENCRYPTION,
-            EVENT_QUEUE, LIST_BUCKETS, NEW_BUCKET_ACCESS, NEW_BUCKET_HISTORY, NO_BUCKET, NewBuckets,
-            OUT_AFTER, OWNED, Pace, USABLE, Upkeep,
+            AES256, AUDIT_BUCKET, BACKGROUND, BACKUP_GRACE, BACKUP_GRACE_DEFAULT, ClusterSettings,
+            DEFAULT_ENCRYPTION, EVENT_QUEUE, LIST_BUCKETS, NEW_BUCKET_ACCESS, NEW_BUCKET_HISTORY, NO_BUCKET,
+            NewBuckets, OUT_AFTER, OWNED, Pace, USABLE,
         },
     },
     config::Times,
@@ -383,7 +383,7 @@ pub enum SettingError {
 }
 
 impl Spec {
-    fn of(&self, map: &ClusterMap, upkeep: &Upkeep) -> Setting {
+    fn of(&self, map: &ClusterMap, upkeep: &ClusterSettings) -> Setting {
         let Self { key, meaning, default, storage } = self;
         let value = match storage {
             Storage::InMap { show, .. } => show(map),
@@ -394,7 +394,7 @@ impl Spec {
 }
 
 /// In the order of the table, then the storage classes.
-pub fn settings(map: &ClusterMap, upkeep: &Upkeep) -> Vec<Setting> {
+pub fn settings(map: &ClusterMap, upkeep: &ClusterSettings) -> Vec<Setting> {
     SETTINGS
         .iter()
         .map(|spec| spec.of(map, upkeep))
@@ -565,7 +565,7 @@ mod tests {
     #[test]
     fn the_read_grace_is_changed_within_reason() {
         let mut map = map();
-        let shown = |map: &ClusterMap| settings(map, &Upkeep::default())[0].clone();
+        let shown = |map: &ClusterMap| settings(map, &ClusterSettings::default())[0].clone();
         assert_eq!((&*shown(&map).value, &*shown(&map).default), ("1h", "1h"));
         assert_eq!(find("Read_Grace").unwrap().key, "read-grace");
         let set = set_read_grace;

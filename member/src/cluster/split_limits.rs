@@ -1,6 +1,6 @@
 //! The settings `split-size` and `split-rate`, above which a bucket's keys in one metadata group are split.
 
-use super::upkeep::Upkeep;
+use super::upkeep::ClusterSettings;
 use crate::size::parse_size;
 
 pub(crate) const SIZE: &str = "split-size";
@@ -23,7 +23,7 @@ pub struct SplitLimits {
 }
 
 impl SplitLimits {
-    pub fn of(upkeep: &Upkeep) -> Self {
+    pub fn of(upkeep: &ClusterSettings) -> Self {
         Self {
             bytes: upkeep
                 .get(SIZE)

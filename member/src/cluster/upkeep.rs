@@ -108,7 +108,7 @@ impl NewBuckets {
 
 /// This node's copy and the history that it is from; `None` until it was read once. Cheap to clone.
 #[derive(Clone, Debug, Default)]
-pub struct Upkeep(Arc<RwLock<Option<BTreeMap<String, String>>>>, Arc<RwLock<Option<u64>>>);
+pub struct ClusterSettings(Arc<RwLock<Option<BTreeMap<String, String>>>>, Arc<RwLock<Option<u64>>>);
 
 /// A window of planned downtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ pub struct Maintenance {
     pub until: u64,
 }
 
-impl Upkeep {
+impl ClusterSettings {
     pub fn get(&self, name: &str) -> Option<String> {
         sync::read(&self.0).as_ref()?.get(name).cloned()
     }
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn maintenance_runs_out_and_is_of_one_node_or_all() {
-        let upkeep = Upkeep::default();
+        let upkeep = ClusterSettings::default();
         let settings = [("maintenance/3", "500"), ("maintenance/0", "200"), (BACKGROUND, "Fast")];
         assert_eq!(upkeep.encrypts_by_default(), None, "nothing was read yet");
         let settings = settings.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned()));

@@ -19,10 +19,10 @@ pub struct Times {
     /// within twice this time.
     pub scrub_pass: Duration,
     /// Interval between passes that reconcile the metadata with the drives.
-    pub books: Duration,
+    pub reconcile_interval: Duration,
     /// An orphan shard is deleted after this time, which exceeds the longest hold of a reader on a deleted
     /// object.
-    pub unnamed: Duration,
+    pub orphan_grace: Duration,
     /// Length of a day for lifecycle rules.
     pub day: Duration,
 }
@@ -41,8 +41,8 @@ impl Default for Times {
             lost_after: Duration::from_secs(15 * 60),
             scrub_after_start: Duration::from_secs(600),
             scrub_pass: Duration::from_secs(7 * 24 * 3600),
-            books: Duration::from_secs(7 * 24 * 3600),
-            unnamed: HOLD_MAX + Duration::from_secs(2 * 3600),
+            reconcile_interval: Duration::from_secs(7 * 24 * 3600),
+            orphan_grace: HOLD_MAX + Duration::from_secs(2 * 3600),
             day: Duration::from_secs(24 * 3600),
         }
     }

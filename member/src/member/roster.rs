@@ -5,7 +5,7 @@ use crate::{
     cluster::{error::ChangeError, roster::Roster},
     failures::Failures,
 };
-use ashlar_metadata::node::anew::history_of;
+use ashlar_metadata::node::recover::history_of;
 use ashlar_placement::ClusterMap;
 use std::{
     path::PathBuf,

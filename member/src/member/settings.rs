@@ -8,7 +8,7 @@ use crate::cluster::{
     upkeep::{LIST_BUCKETS, MAINTENANCE, Maintenance, USABLE},
 };
 use ashlar_catalog::{Ask, ask, command::SystemCommand};
-use ashlar_metadata::node::anew::history_of;
+use ashlar_metadata::node::recover::history_of;
 use ashlar_runtime::{ClockExt, OpenMode};
 use ashlar_types::{Feature, GroupId, NodeId};
 use std::{

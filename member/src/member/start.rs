@@ -13,7 +13,7 @@ use crate::{
         node_service::NodeService,
         roster::Roster,
         twin::Start,
-        upkeep::Upkeep,
+        upkeep::ClusterSettings,
     },
     config::{Config, DriveConfig},
     shards::{
@@ -134,7 +134,7 @@ impl Member {
             renewal,
             earlier_policies: Arc::new(EarlierPolicies::load(&env.disk, &config.data_dir)),
             times: config.times,
-            upkeep: Upkeep::default(),
+            upkeep: ClusterSettings::default(),
             adding: Mutex::new(()),
             segment_bytes_max: config.segment_bytes_max,
             sizing: config.sizing,

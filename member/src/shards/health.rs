@@ -12,7 +12,7 @@ use crate::{
         work,
     },
     store_keys::NodeKeys,
-    tls::Outlook,
+    tls::CertExpiry,
 };
 use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, Drive, DriveState, Exposure};
@@ -58,7 +58,7 @@ struct State {
     /// Milliseconds by which a peer's clock is ahead of this node's.
     clocks: BTreeMap<NodeId, i64>,
     exposures: BTreeMap<GroupId, Exposure>,
-    certificates: BTreeMap<NodeId, Outlook>,
+    certificates: BTreeMap<NodeId, CertExpiry>,
     work: BTreeMap<GroupId, Work>,
     /// Since when each group has no leader, by the monotonic clock.
     leaderless: BTreeMap<GroupId, Duration>,
@@ -225,7 +225,7 @@ impl Health {
         }
         if let Some(certificate) = &reply.certificate {
             let outlook =
-                Outlook { expires: Timestamp(certificate.expires_ms), overdue: certificate.overdue };
+                CertExpiry { expires: Timestamp(certificate.expires_ms), overdue: certificate.overdue };
             self.write(|state| state.certificates.insert(node, outlook));
         }
         let reports = reply.groups.iter().map(|view| (GroupId(view.group), ReplicaReport::from_wire(view)));
@@ -440,7 +440,7 @@ impl Health {
     }
 
     /// The certificate state that a peer last reported.
-    pub fn certificate(&self, node: NodeId) -> Option<Outlook> {
+    pub fn certificate(&self, node: NodeId) -> Option<CertExpiry> {
         self.read(|state| state.certificates.get(&node).copied())
     }
 

@@ -46,7 +46,7 @@ pub(crate) struct Probe {
     pub(crate) path: PathBuf,
 }
 
-enum Trouble {
+enum ProbeError {
     /// The directory holds no drive, or another one.
     Gone,
     Io(io::Error),
@@ -87,7 +87,7 @@ impl Probe {
         }
     }
 
-    async fn probe(&self, pool: &Pool, age: LogAge, roster: Option<Arc<Roster>>) -> Result<(), Trouble> {
+    async fn probe(&self, pool: &Pool, age: LogAge, roster: Option<Arc<Roster>>) -> Result<(), ProbeError> {
         let (disk, path, uuid) = (Arc::clone(&self.env.disk), self.path.clone(), self.uuid);
         let mut probing = pin!(pool.run(move || touch(&disk, &path, uuid, age, roster.as_deref())));
         let result = match self.env.clock.timeout(ANSWER_LIMIT, &mut probing).await {
@@ -108,14 +108,14 @@ impl Probe {
         result.unwrap_or(Ok(()))
     }
 
-    fn report(&self, store: &DriveStore, trouble: Trouble, is_first: bool) {
+    fn report(&self, store: &DriveStore, trouble: ProbeError, is_first: bool) {
         let drive = self.id.0;
         match trouble {
-            Trouble::Gone => {
+            ProbeError::Gone => {
                 tracing::error!(drive, path = %self.path.display(), "the drive has disappeared from its directory");
                 self.drives.lose(self.id, AbsentDrive { path: Some(self.path.clone()), why: Absence::Empty });
             }
-            Trouble::Io(error)
+            ProbeError::Io(error)
                 if error.raw_os_error().is_some_and(|code| SHORTAGES.contains(&code))
                     || error.kind() == io::ErrorKind::StorageFull =>
             {
@@ -123,7 +123,7 @@ impl Probe {
                     tracing::warn!(drive, %error, "cannot probe the drive for lack of resources; retrying");
                 }
             }
-            Trouble::Io(error) => {
+            ProbeError::Io(error) => {
                 tracing::error!(drive, error = with_causes(&error), "the drive failed its probe");
                 store.give_up("its file system returned an error");
             }
@@ -137,15 +137,15 @@ fn touch(
     uuid: DriveUuid,
     age: LogAge,
     roster: Option<&Roster>,
-) -> Result<(), Trouble> {
+) -> Result<(), ProbeError> {
     match DriveStore::identity(disk, path) {
-        Ok(found) if found.is_none_or(|found| found.drive != uuid) => return Err(Trouble::Gone),
+        Ok(found) if found.is_none_or(|found| found.drive != uuid) => return Err(ProbeError::Gone),
         // The metadata copy may have been written into the directory since the drive left it.
-        Err(OpenError::NotEmpty { .. }) => return Err(Trouble::Gone),
-        Err(OpenError::Io { source, .. }) => return Err(Trouble::Io(source)),
+        Err(OpenError::NotEmpty { .. }) => return Err(ProbeError::Gone),
+        Err(OpenError::Io { source, .. }) => return Err(ProbeError::Io(source)),
         // A damaged superblock is reported at the next start. The shards are still readable.
         Ok(_) | Err(_) => {}
     }
-    age::record(&**disk, path, age).map_err(Trouble::Io)?;
-    roster.map_or(Ok(()), |roster| roster.store(&**disk, path).map_err(Trouble::Io))
+    age::record(&**disk, path, age).map_err(ProbeError::Io)?;
+    roster.map_or(Ok(()), |roster| roster.store(&**disk, path).map_err(ProbeError::Io))
 }

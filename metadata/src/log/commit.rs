@@ -87,7 +87,7 @@ pub(super) async fn run(shared: &Shared) {
                 shared.room.notify_waiters();
                 commit(shared, *batch, &mut buffer)
             }
-            Take::Room(len) => make_room(shared, len).await,
+            Take::FreeSpace(len) => make_room(shared, len).await,
             Take::Nothing => {
                 if !shared.lock().is_searching() {
                     shared.work.notified().await;

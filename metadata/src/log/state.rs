@@ -114,7 +114,7 @@ pub(super) struct Move {
 pub(super) enum Take {
     Batch(Box<Batch>),
     /// A batch of so many bytes waits and the segment in use has no room for it.
-    Room(u64),
+    FreeSpace(u64),
     Nothing,
     /// Everything is written and nothing will follow.
     Closed,
@@ -343,7 +343,9 @@ impl State {
 
     fn take_all(&mut self, moved: Vec<(Move, Vec<u8>)>) -> Take {
         let len = self.batch_len(&moved);
-        let Some((file, used, offset)) = self.space.tail(len as u64) else { return Take::Room(len as u64) };
+        let Some((file, used, offset)) = self.space.tail(len as u64) else {
+            return Take::FreeSpace(len as u64);
+        };
         let mut sections = Sections::new();
         let mut answers = Vec::new();
         for Pending { key, record, done } in self.queue.drain(..) {

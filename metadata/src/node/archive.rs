@@ -2,11 +2,11 @@
 
 use super::{
     MetadataConfig, MetadataNode,
-    anew::{Pieces, RestoreError, Tables},
+    recover::{Pieces, RestoreError, Tables},
 };
 use crate::raft::{
-    anew,
     machine::read_position,
+    recover,
     stored::{decode_entry, encode_entry},
     types::RaftEntry,
 };
@@ -180,7 +180,7 @@ impl<'a> Replay<'a> {
         for entries in entries {
             let entries: Result<Vec<RaftEntry>, _> =
                 entries?.iter().map(|entry| decode_entry(entry)).collect();
-            anew::apply(&state, &entries.map_err(io::Error::other)?)?;
+            recover::apply(&state, &entries.map_err(io::Error::other)?)?;
         }
         self.compare_buckets(&state).and_then(|()| state.persist()).map_err(failed)?;
         self.groups.push(group);

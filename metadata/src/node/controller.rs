@@ -10,7 +10,7 @@ pub(super) mod views;
 
 use self::{
     leaders::{Transfer, plan_leaders},
-    plan::{Patience, changed, plan, summary},
+    plan::{Timeouts, changed, plan, summary},
     views::{NodeReport, Views},
 };
 use super::{
@@ -57,7 +57,7 @@ impl Default for ControllerSettings {
 }
 
 /// From one election of this node's replica of group 0 to its end.
-struct Tenure {
+struct LeaderState {
     term: u64,
     views: Views,
     balanced: Duration,
@@ -87,7 +87,7 @@ pub(super) async fn run(node: Weak<MetadataNode>) {
     }
 }
 
-async fn round(node: &Arc<MetadataNode>, settings: ControllerSettings, tenure: &mut Option<Tenure>) {
+async fn round(node: &Arc<MetadataNode>, settings: ControllerSettings, tenure: &mut Option<LeaderState>) {
     let leading = node.replica(GroupId::SYSTEM).filter(|replica| replica.leads());
     let Some((map, replica)) = leading.and_then(|replica| Some((replica.state().map()?, replica))) else {
         *tenure = None;
@@ -96,13 +96,13 @@ async fn round(node: &Arc<MetadataNode>, settings: ControllerSettings, tenure: &
     let now = node.shared.env.clock.monotonic();
     let term = replica.status().term;
     if tenure.as_ref().is_none_or(|tenure| tenure.term != term) {
-        *tenure = Some(Tenure { term, views: Views::new(now), balanced: now });
+        *tenure = Some(LeaderState { term, views: Views::new(now), balanced: now });
     }
     let Some(tenure) = tenure else { return };
     look_around(node, &map, settings, &mut tenure.views).await;
 
     let now = node.shared.env.clock.monotonic();
-    let patience = Patience { down: settings.down_after, dead: settings.dead_after };
+    let patience = Timeouts { down: settings.down_after, dead: settings.dead_after };
     let changes = plan(&map, &tenure.views, now, patience);
     if !changes.is_empty() {
         for (group, what) in summary(&changes) {

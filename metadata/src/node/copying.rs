@@ -6,7 +6,7 @@
 //! A file has its name once it is whole and durable. The number is the index of the last entry that it covers, so that a group
 //! that has not changed is not copied again; of one that was fetched from another node, the time.
 
-use super::{MetadataNode, anew::Pieces, files, reinstall};
+use super::{MetadataNode, files, recover::Pieces, reinstall};
 use ashlar_catalog::{query::Query, state::StateSnapshot};
 use ashlar_runtime::{ClockExt, Disk, DiskFile, OpenMode};
 use ashlar_types::{GroupId, NodeId, ReplicaId};

@@ -160,7 +160,7 @@ async fn compare(node: &Arc<MetadataNode>, leader: &Arc<Replica>) -> bool {
         return false;
     }
     let members: Vec<ReplicaId> = status.voters.iter().chain(&status.learners).copied().collect();
-    let Heard { told, reinstalling } = hear(node, &map, group, mark, &members).await;
+    let LastReport { told, reinstalling } = hear(node, &map, group, mark, &members).await;
     match judge(&status.voters, &told) {
         Verdict::Agreed | Verdict::Unclear => false,
         Verdict::Differing { wrong, right } => {
@@ -186,7 +186,7 @@ async fn compare(node: &Arc<MetadataNode>, leader: &Arc<Replica>) -> bool {
 
 /// What the members say of a mark.
 #[derive(Default)]
-struct Heard {
+struct LastReport {
     told: BTreeMap<ReplicaId, Option<Digests>>,
     /// Some member is being given new tables.
     reinstalling: bool,
@@ -199,10 +199,10 @@ async fn hear(
     group: GroupId,
     mark: u64,
     members: &[ReplicaId],
-) -> Heard {
+) -> LastReport {
     let clock = &node.shared.env.clock;
     let deadline = clock.monotonic() + MARK_LIMIT;
-    let mut heard = Heard::default();
+    let mut heard = LastReport::default();
     loop {
         heard.reinstalling = false;
         let missing = members.iter().filter(|member| !heard.told.contains_key(member)).copied();

@@ -1,11 +1,10 @@
 //! The replicas that this node hosts: opened, made, ended, frozen. One change at a time.
 
 use super::{
-    Closed, MetadataNode, StartError,
-    anew::is_of_older_history,
-    chain,
+    Closed, MetadataNode, StartError, chain,
     files::{self, Mark},
     reconcile::{self, History},
+    recover::is_of_older_history,
 };
 use crate::{
     log::{LogError, NodeLog},

@@ -45,7 +45,7 @@ const CHANGE_LIMIT: Duration = Duration::from_secs(5);
 /// What is remembered from pass to pass.
 #[derive(Default)]
 struct Memory {
-    tenures: BTreeMap<GroupId, Tenure>,
+    tenures: BTreeMap<GroupId, LeaderState>,
     /// Epoch of the map that is in the file.
     kept: MapEpoch,
     /// When another node was asked for its map, by the monotonic clock.
@@ -55,7 +55,7 @@ struct Memory {
 /// When the leader of a group here last did what it does from time to time, by the monotonic clock. It begins with its
 /// election: a new leader waits a whole interval.
 #[derive(Clone, Copy, Debug)]
-struct Tenure {
+struct LeaderState {
     epoch: Duration,
 }
 
@@ -136,7 +136,7 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
             if !replica.leads() {
                 return None;
             }
-            let mut tenure = tenure.unwrap_or(Tenure { epoch: now });
+            let mut tenure = tenure.unwrap_or(LeaderState { epoch: now });
             advance_epoch(node, &replica, now, &mut tenure.epoch).await;
             Some((replica.group, tenure))
         }

@@ -145,13 +145,13 @@ impl VoterClocks {
 /// See the module. One a replica; it counts while the replica leads.
 #[derive(Debug, Default)]
 pub(crate) struct GroupClock {
-    tenure: Option<Tenure>,
+    tenure: Option<LeaderState>,
     /// The term in which the leader began to wait for the voters' clocks, and the timer then.
     waiting: Option<(u64, Duration)>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Tenure {
+struct LeaderState {
     term: u64,
     /// The last stamp, and the timer when it was due.
     stamp: Timestamp,
@@ -182,20 +182,20 @@ impl GroupClock {
         let tenure = match self.tenure {
             Some(tenure) if tenure.term == term => tenure,
             // What an earlier tenure knew of the timer has nothing to do with what others stamped since.
-            Some(_) | None => Tenure { term, stamp: applied, at: now },
+            Some(_) | None => LeaderState { term, stamp: applied, at: now },
         };
         let tenure = match median {
-            Some(median) => Tenure { stamp: tenure.stamp.max(median.at(now)), at: now, ..tenure },
+            Some(median) => LeaderState { stamp: tenure.stamp.max(median.at(now)), at: now, ..tenure },
             None => tenure.advanced(now),
         };
         let tenure =
-            if applied > tenure.stamp { Tenure { stamp: applied, at: now, ..tenure } } else { tenure };
+            if applied > tenure.stamp { LeaderState { stamp: applied, at: now, ..tenure } } else { tenure };
         self.tenure = Some(tenure);
         tenure.stamp
     }
 }
 
-impl Tenure {
+impl LeaderState {
     /// By whole milliseconds, so that frequent readings lose none.
     fn advanced(self, now: Duration) -> Self {
         let ran = u64::try_from(now.saturating_sub(self.at).as_millis()).unwrap_or(u64::MAX);

@@ -94,7 +94,7 @@ async fn drive(mut readers: mpsc::Receiver<Reader>, mut rounds: impl Rounds) {
 }
 
 /// One replica's place in its group.
-pub(super) struct Seat {
+pub(super) struct ReplicaRef {
     pub(super) group: GroupId,
     pub(super) id: ReplicaId,
     pub(super) raft: Raft<RaftTypes, Machine>,
@@ -105,7 +105,7 @@ pub(super) struct Seat {
     pub(super) ack_age: Duration,
 }
 
-impl Rounds for Seat {
+impl Rounds for ReplicaRef {
     async fn round(&mut self) -> Result<u64, Refused> {
         let leader = self.raft.server_metrics().borrow_watched().current_leader;
         match leader {
@@ -116,7 +116,7 @@ impl Rounds for Seat {
     }
 }
 
-impl Seat {
+impl ReplicaRef {
     /// Has a majority confirm that this replica leads.
     async fn confirm(&self) -> Result<u64, Refused> {
         if planted(Plant::LocalLeaderRead) {

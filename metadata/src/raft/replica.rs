@@ -30,7 +30,7 @@ use crate::{
     calls::{self, Refused},
     log::{CurrentLog, LogError, LogStore},
     metrics::GroupMetrics,
-    space::Room,
+    space::FreeSpace,
 };
 use ashlar_catalog::{
     encoding::{decode, encode},
@@ -83,7 +83,7 @@ pub(crate) struct Shared {
     pub(crate) settings: RaftSettings,
     pub(crate) ticks: Ticks,
     pub(crate) log: CurrentLog,
-    pub(crate) room: Arc<Room>,
+    pub(crate) room: Arc<FreeSpace>,
     pub(crate) open_kv: OpenKv,
     pub(crate) on_change: OnChange,
     pub(crate) watch: Option<RaftWatch>,

@@ -3,7 +3,7 @@
 
 use super::{
     Router,
-    standstill::{PAUSE_MS, POLL, RENEWAL, homes},
+    slice_pause::{PAUSE_MS, POLL, RENEWAL, homes},
 };
 use ashlar_catalog::ranges::Activity;
 use ashlar_runtime::RngExt;

@@ -134,7 +134,12 @@ async fn open(env: &Env, dir: &Path) -> Result<Node> {
         trusted_proxies: Default::default(),
         conformance: false,
         tag_hashing: ashlar_datapath::TagHashing::default(),
-        times: Times { repair: NEVER, scrub_after_start: NEVER, books: NEVER, ..Times::default() },
+        times: Times {
+            repair: NEVER,
+            scrub_after_start: NEVER,
+            reconcile_interval: NEVER,
+            ..Times::default()
+        },
     };
     let node = Node::start(config, env.clone(), Budgets::of(default_memory_limit())).await?;
     node.running().context("a node of a store that is there")?.wait_until_ready().await;

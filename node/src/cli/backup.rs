@@ -15,7 +15,7 @@ use ashlar_member::{
         verify::verify,
     },
     store_keys,
-    tls::Outlook,
+    text::utc_minute,
 };
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock, RealDisk};
@@ -109,7 +109,7 @@ impl Verify {
             );
         }
         if !self.json {
-            let made = Outlook::minute(manifest.made_ms);
+            let made = utc_minute(manifest.made_ms);
             println!(
                 "the backup is intact: {groups} metadata groups, {}, of cluster {}, as of {made}",
                 size(bytes),

@@ -10,7 +10,7 @@ use super::{
 };
 use anyhow::anyhow;
 use ashlar_member::text::counted;
-use ashlar_member::{size::parse_size, tls::Outlook};
+use ashlar_member::{size::parse_size, text::utc_minute};
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -339,7 +339,7 @@ impl Info {
         print(&stats);
         if let Some(bucket) = listed {
             println!("owner                {}", bucket.owner);
-            println!("created              {}", Outlook::minute(bucket.created_ms));
+            println!("created              {}", utc_minute(bucket.created_ms));
         }
         split.iter().for_each(ranges::print);
         Ok(())

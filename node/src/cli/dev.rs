@@ -29,7 +29,7 @@ use ashlar_placement::{Labels, Phase};
 use ashlar_runtime::{ClockExt, Disk, Env};
 use ashlar_types::{BucketName, ObjectError, service::CreateBucket};
 use clap::{Args, ValueEnum};
-use folder::{Made, MadeNode};
+use folder::{DevLayout, DevNode};
 use greeting::greet;
 use http::uri::Authority;
 pub(super) use keys::Keys;
@@ -125,7 +125,7 @@ enum S3Profile {
 
 /// The metrics address of the nodes in `dir`, which share one recorder. `None` if there is no cluster.
 pub(super) fn metrics_address(disk: &dyn Disk, dir: &Path) -> Option<Authority> {
-    let made = Made::find(disk, dir).ok()??;
+    let made = DevLayout::find(disk, dir).ok()??;
     let mut address = made.nodes.first()?.rpc?;
     address.set_port(address.port().checked_add(PORT_STEP)?);
     address.to_string().parse().ok()
@@ -163,7 +163,7 @@ impl Dev {
         if let Some(stale) = self.ready_file.as_ref().filter(|path| self.in_container && path.exists()) {
             std::fs::remove_file(stale).with_context(|| format!("cannot remove {}", stale.display()))?;
         }
-        let found = Made::find(&*env.disk, &dir)?;
+        let found = DevLayout::find(&*env.disk, &dir)?;
         let is_new = found.is_none();
         let mut made = match found {
             Some(made) => {
@@ -172,7 +172,7 @@ impl Dev {
             }
             None => {
                 let new = self.new_nodes()?;
-                folder::begin_anew(&*env.disk, &dir)?;
+                folder::reset(&*env.disk, &dir)?;
                 new
             }
         };
@@ -236,19 +236,19 @@ impl Dev {
     }
 
     /// The layout for a new directory.
-    fn new_nodes(&self) -> anyhow::Result<Made> {
+    fn new_nodes(&self) -> anyhow::Result<DevLayout> {
         let nodes = self.nodes.unwrap_or(1);
         if nodes == 0 || nodes > NODES_MAX {
             bail!("--nodes must be between 1 and {NODES_MAX}");
         }
         let drives = self.drives.unwrap_or(if nodes == 1 { DRIVES_ALONE } else { DRIVES_BESIDE_OTHERS });
-        let nodes = (1..=nodes).map(|number| MadeNode { number, drives, rpc: None }).collect();
-        Ok(Made { nodes, profile: self.profile.clone(), missing: Vec::new() })
+        let nodes = (1..=nodes).map(|number| DevNode { number, drives, rpc: None }).collect();
+        Ok(DevLayout { nodes, profile: self.profile.clone(), missing: Vec::new() })
     }
 
     /// Refuses flags that differ from an existing directory's layout: other nodes or drives would hide its
     /// data.
-    fn check(&self, made: &Made) -> anyhow::Result<()> {
+    fn check(&self, made: &DevLayout) -> anyhow::Result<()> {
         let mut others = Vec::new();
         if let Some(nodes) = self.nodes
             && usize::from(nodes) != made.nodes.len() + made.missing.len()
@@ -281,7 +281,7 @@ impl Dev {
         &self,
         env: &Env,
         dir: &Path,
-        made: &Made,
+        made: &DevLayout,
         certificate: Option<&CertificateFiles>,
     ) -> anyhow::Result<Vec<Node>> {
         let budgets = Budgets::of(default_memory_limit());
@@ -328,7 +328,7 @@ impl Dev {
     }
 
     /// The offset of the RPC ports from the S3 ports. If no offset is free, startup reports the port in use.
-    async fn free_ports(&self, env: &Env, made: &Made) -> anyhow::Result<u16> {
+    async fn free_ports(&self, env: &Env, made: &DevLayout) -> anyhow::Result<u16> {
         for above in (0..PORT_TRIES).map(|tried| (2 * tried + 1) * PORT_STEP) {
             let mut is_free = true;
             for node in &made.nodes {
@@ -368,8 +368,8 @@ impl Dev {
     fn config(
         &self,
         dir: &Path,
-        made: &Made,
-        node: &MadeNode,
+        made: &DevLayout,
+        node: &DevNode,
         above: u16,
         free_share: u64,
     ) -> anyhow::Result<Config> {
@@ -413,7 +413,13 @@ impl Dev {
     }
 
     /// Forms the cluster if necessary, and waits until it is ready.
-    async fn bring_up(&self, env: &Env, dir: &Path, nodes: &[Node], made: &mut Made) -> anyhow::Result<Keys> {
+    async fn bring_up(
+        &self,
+        env: &Env,
+        dir: &Path,
+        nodes: &[Node],
+        made: &mut DevLayout,
+    ) -> anyhow::Result<Keys> {
         let first = &nodes[0];
         let keys = match first.running() {
             Some(_) => None,

@@ -3,7 +3,7 @@
 mod table;
 
 use super::{Admin, escape, parse_duration, print_bytes, print_json, print_text};
-use ashlar_member::{cluster::settings::duration::show_duration, tls::Outlook};
+use ashlar_member::{cluster::settings::duration::show_duration, text::utc_minute};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock};
 use clap::{Args, Subcommand};
@@ -81,7 +81,7 @@ impl Jobs {
                     Some(until) => {
                         let time =
                             time.map(|time| format!(" for {},", show_duration(time))).unwrap_or_default();
-                        format!("job {} is paused{time} until {}", job.name, Outlook::minute(until))
+                        format!("job {} is paused{time} until {}", job.name, utc_minute(until))
                     }
                     None => format!("job {0} is paused until `ashlar jobs resume {0}`", job.name),
                 })

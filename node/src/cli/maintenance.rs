@@ -1,7 +1,7 @@
 //! `ashlar maintenance`: planned downtime of nodes.
 
 use super::{Admin, parse_duration, print_json};
-use ashlar_member::tls::Outlook;
+use ashlar_member::text::utc_minute;
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
 use std::time::Duration;
@@ -71,7 +71,7 @@ impl Maintenance {
         }
         for wire::Maintained { node, until_ms } in &reply.maintained {
             let whose = if *node == 0 { "every node".to_owned() } else { format!("node {node}") };
-            println!("{whose} is in maintenance until {}", Outlook::minute(*until_ms));
+            println!("{whose} is in maintenance until {}", utc_minute(*until_ms));
         }
         Ok(())
     }

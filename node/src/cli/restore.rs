@@ -2,7 +2,9 @@
 
 use super::{Admin, print_json, restore_drives, status::size};
 use crate::restore::{Home, Present, Restored, restore, restore_node};
-use ashlar_member::{backup::Manifest, cluster::hold::HISTORY_AFTER_RESTORE, config::Config, tls::Outlook};
+use ashlar_member::{
+    backup::Manifest, cluster::hold::HISTORY_AFTER_RESTORE, config::Config, text::utc_minute,
+};
 use ashlar_metadata::MetadataConfig;
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Env, RealDisk};
@@ -132,7 +134,7 @@ impl Metadata {
                 "needs_confirmation": is_held,
             }));
         }
-        println!("restored {groups} metadata groups on node {node}, as of {}", Outlook::minute(made.0));
+        println!("restored {groups} metadata groups on node {node}, as of {}", utc_minute(made.0));
         if may_have_history {
             println!("any {HISTORY_AFTER_RESTORE}");
         }

@@ -2,7 +2,7 @@
 
 use super::{Admin, connection::is_refusal, parse_duration, print_json, print_taken, print_warnings};
 use anyhow::Context;
-use ashlar_member::{text_file, tls::Outlook};
+use ashlar_member::{text::utc_minute, text_file};
 use ashlar_proto::admin as wire;
 use clap::Subcommand;
 use std::{path::PathBuf, time::Duration};
@@ -112,7 +112,7 @@ pub(super) fn millis(time: Option<Duration>) -> anyhow::Result<u64> {
 }
 
 fn expiry(expires_ms: Option<u64>) -> String {
-    expires_ms.map_or_else(|| "never".to_owned(), Outlook::minute)
+    expires_ms.map_or_else(|| "never".to_owned(), utc_minute)
 }
 
 pub(super) fn print_new(admin: &Admin, account: &wire::NewServiceAccount) -> anyhow::Result<()> {

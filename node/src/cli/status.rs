@@ -4,7 +4,7 @@ pub(super) use ashlar_member::size::show_size as size;
 
 use super::{Admin, escape, print_json};
 use ashlar_admin::verdict::Level;
-use ashlar_member::{cluster::settings::duration::show_duration, tls::Outlook};
+use ashlar_member::{cluster::settings::duration::show_duration, text::utc_day};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock};
 use ashlar_types::Feature;
@@ -268,8 +268,8 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
         let labels = format!("{}/{}", escape::line(&node.rack), escape::line(&node.zone));
         let until = match (node.certificate_expires_ms, node.certificate.as_str()) {
             (None, _) => "-".to_owned(),
-            (Some(expires_ms), "ok") => Outlook::day(expires_ms),
-            (Some(expires_ms), state) => format!("{} {}", Outlook::day(expires_ms), state.to_uppercase()),
+            (Some(expires_ms), "ok") => utc_day(expires_ms),
+            (Some(expires_ms), state) => format!("{} {}", utc_day(expires_ms), state.to_uppercase()),
         };
         writeln!(out, "{:<5} {state:<9} {until:<19} {labels:<15} {}", node.id, escape::line(&node.s3))?;
     }

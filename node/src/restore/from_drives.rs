@@ -32,8 +32,8 @@ use ashlar_member::{
 use ashlar_metadata::{
     MetadataConfig,
     node::{
-        anew::Pieces,
         archive::{Replay, Replayed},
+        recover::Pieces,
     },
 };
 use ashlar_placement::ClusterMap;

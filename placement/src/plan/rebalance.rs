@@ -10,7 +10,7 @@ use super::{
     state::{SlotAt, State},
 };
 use crate::{
-    layout::{DriveIndex, Standing},
+    layout::{DriveIndex, DriveUse},
     load::Fill,
 };
 use std::{cmp::Reverse, collections::BTreeSet};
@@ -47,9 +47,9 @@ impl State<'_> {
             let slot = self.slot(at);
             let is_whole = match slot.place.map(|drive| self.layout.standing(drive)) {
                 _ if slot.is_moving() => continue,
-                Some(Standing::Placeable) if !self.shares_drive(at) => continue,
-                Some(Standing::Placeable | Standing::Draining) => true,
-                Some(Standing::Out) | None => false,
+                Some(DriveUse::Placeable) if !self.shares_drive(at) => continue,
+                Some(DriveUse::Placeable | DriveUse::Draining) => true,
+                Some(DriveUse::Out) | None => false,
             };
             let Some((then, drive)) = self.pick(at) else { continue };
             let crowds = then.over_limit && !self.crowding(at).is_some_and(|now| now.over_limit);

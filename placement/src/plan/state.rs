@@ -6,7 +6,7 @@
 
 use super::{Move, Warning, bytes::Bytes, warning};
 use crate::{
-    layout::{Crowding, DriveIndex, Layout, SpreadRule, Standing},
+    layout::{Crowding, DriveIndex, DriveUse, Layout, SpreadRule},
     load::{Fill, Load},
     map::ClusterMap,
     planted::{Plant, planted},
@@ -83,7 +83,7 @@ impl<'a> State<'a> {
         let mut state = Self::empty(map, layout);
         let Some(known) = map.profiles.get(&profile) else { return state };
         let held = |drive: Option<DriveId>| {
-            layout.find(drive?).filter(|drive| layout.standing(*drive) != Standing::Out)
+            layout.find(drive?).filter(|drive| layout.standing(*drive) != DriveUse::Out)
         };
         for (id, pg) in map.pgs.iter().filter(|(_, pg)| pg.profile == profile) {
             let slots: Vec<SlotState> = pg
@@ -162,7 +162,7 @@ impl<'a> State<'a> {
     /// Slots that stay where they are unless something gets better.
     pub(super) fn may_leave(&self, at: SlotAt) -> bool {
         let slot = self.slot(at);
-        let placeable = slot.place.is_some_and(|drive| self.layout.standing(drive) == Standing::Placeable);
+        let placeable = slot.place.is_some_and(|drive| self.layout.standing(drive) == DriveUse::Placeable);
         placeable && !slot.is_moving()
     }
 
@@ -323,9 +323,9 @@ impl<'a> State<'a> {
             let urgency = |slot: &SlotState| match slot.current.and_then(|drive| self.layout.find(drive)) {
                 None => Urgency::Lost,
                 Some(drive) => match self.layout.standing(drive) {
-                    Standing::Out => Urgency::Lost,
-                    Standing::Draining => Urgency::Draining,
-                    Standing::Placeable => Urgency::Better,
+                    DriveUse::Out => Urgency::Lost,
+                    DriveUse::Draining => Urgency::Draining,
+                    DriveUse::Placeable => Urgency::Better,
                 },
             };
             let lost = pg.slots.iter().filter(|slot| urgency(slot) == Urgency::Lost).count();

@@ -1,7 +1,7 @@
 //! What a plan could not do. One warning for each matter, with how much of it there is, not one for each slot.
 
 use super::state::{PgState, State};
-use crate::layout::Standing;
+use crate::layout::DriveUse;
 use ashlar_types::{DriveId, FailureDomain, PgId, ProfileId, SlotIndex};
 use std::collections::BTreeMap;
 
@@ -77,7 +77,7 @@ fn without_drive(profile: ProfileId, pgs: &[&PgState]) -> Option<Warning> {
 fn blocked_drains(state: &State<'_>) -> impl Iterator<Item = Warning> {
     let mut blocked: BTreeMap<DriveId, usize> = BTreeMap::new();
     for slot in state.pgs.iter().flat_map(|pg| &pg.slots).filter(|slot| !slot.is_moving()) {
-        let draining = slot.place.filter(|drive| state.layout.standing(*drive) == Standing::Draining);
+        let draining = slot.place.filter(|drive| state.layout.standing(*drive) == DriveUse::Draining);
         if let Some(drive) = draining {
             *blocked.entry(state.layout.id(drive)).or_default() += 1;
         }
@@ -89,7 +89,7 @@ fn lost_targets(state: &State<'_>) -> impl Iterator<Item = Warning> {
     state.pgs.iter().flat_map(|pg| {
         (0..).zip(&pg.slots).filter_map(|(index, slot)| {
             let drive = slot.moving_to()?;
-            let placeable = slot.place.is_some_and(|at| state.layout.standing(at) == Standing::Placeable);
+            let placeable = slot.place.is_some_and(|at| state.layout.standing(at) == DriveUse::Placeable);
             let warning = Warning::MovingToUnplaceable { pg: pg.id, slot: SlotIndex(index), drive };
             (!placeable).then_some(warning)
         })

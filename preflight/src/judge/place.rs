@@ -2,7 +2,7 @@
 
 use crate::{
     finding::{Check, Finding},
-    place::{Directory, Flushing, Place, Role, Space, Trouble, TroubleKind},
+    place::{Directory, Flushing, Place, ProbeError, Role, Space, TroubleKind},
     system::{device::Cache, mounts::Mount},
     units::bytes,
 };
@@ -47,7 +47,7 @@ fn directory(place: &Place) -> Finding {
     Finding::failed(Check::Directory, about, seen, remedy(trouble))
 }
 
-fn remedy(trouble: &Trouble) -> &'static str {
+fn remedy(trouble: &ProbeError) -> &'static str {
     match trouble.kind {
         TroubleKind::Denied => {
             "Create the directory, make the node's user its owner, and run this command as that user."

@@ -21,7 +21,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use room::{Room, RoomStream};
+use room::{BudgetedStream, BufferBudget};
 use std::{
     convert::Infallible,
     sync::{
@@ -78,7 +78,7 @@ async fn busy(
 ) -> Result<(ReadAhead<Box<dyn Connection>>, Option<Duration>), hyper::Error> {
     let limits = &service.shared.config.connections;
     let clock = &service.shared.env.clock;
-    let room = Room::new(Arc::clone(&place.places), Arc::clone(clock));
+    let room = BufferBudget::new(Arc::clone(&place.places), Arc::clone(clock));
     let requests = service_fn(|mut request: hyper::Request<Incoming>| {
         let (service, unread, running) = (Arc::clone(service), Arc::clone(unread), room.begin());
         async move {
@@ -99,7 +99,7 @@ async fn busy(
         .max_header_size(HEAD_LEN_MAX)
         .max_buf_size(if client.security.is_tls() { SECURE_BUFFER_LEN_MAX } else { BUFFER_LEN_MAX })
         .half_close(false)
-        .serve_connection(TokioIo::new(RoomStream::new(stream, Arc::clone(&room))), requests);
+        .serve_connection(TokioIo::new(BudgetedStream::new(stream, Arc::clone(&room))), requests);
     let quiet_since = loop {
         tokio::select! {
             biased;

@@ -37,7 +37,7 @@ async fn set_acl(client: &Client, target: &str, (name, value): (&'static str, &s
 }
 
 /// The names of the requests that are let in, whatever becomes of them then.
-async fn let_in<'a>(asks: impl IntoIterator<Item = (&'static str, Ask<'a>)>) -> String {
+async fn authorize<'a>(asks: impl IntoIterator<Item = (&'static str, Ask<'a>)>) -> String {
     let mut names = Vec::new();
     for (name, ask) in asks {
         let reply = ask.send().await;
@@ -60,7 +60,7 @@ async fn rights(client: &Client, target: &str, who: Signer) -> String {
     if target == "/bucket" {
         asks.push(("write", client.put(new).body("x")));
     }
-    let_in(asks.into_iter().map(|(name, ask)| (name, ask.signed_by(who)))).await
+    authorize(asks.into_iter().map(|(name, ask)| (name, ask.signed_by(who)))).await
 }
 
 #[tokio::test]
@@ -239,7 +239,7 @@ async fn each_switch_of_the_public_access_block_closes_its_own_door() {
             ("by-policy", client.get("/bucket/by-policy").signed_by(Nobody)),
             ("by-grant", client.get("/bucket/by-grant").signed_by(Other)),
         ];
-        assert_eq!(let_in(asks).await, open, "{switch}");
+        assert_eq!(authorize(asks).await, open, "{switch}");
     }
     client.delete("/bucket?publicAccessBlock").ok().await;
     client.get("/bucket/by-policy").signed_by(Nobody).ok().await;
@@ -253,7 +253,7 @@ async fn actions(client: &Client, who: Signer) -> String {
         ("put", client.put("/bucket/new").body("x")),
         ("delete", client.delete("/bucket/absent")),
     ];
-    let_in(asks.map(|(name, ask)| (name, ask.signed_by(who)))).await
+    authorize(asks.map(|(name, ask)| (name, ask.signed_by(who)))).await
 }
 
 #[tokio::test]
@@ -310,7 +310,7 @@ async fn a_tag_guards_what_an_object_says_and_not_its_key() {
         ("delete absent", client.delete("/bucket/absent")),
         ("delete locked", client.delete("/bucket/locked")),
     ];
-    assert_eq!(let_in(asks).await, "get free tag free put new put locked delete absent delete locked");
+    assert_eq!(authorize(asks).await, "get free tag free put new put locked delete absent delete locked");
 }
 
 #[tokio::test]
@@ -330,7 +330,7 @@ async fn who_may_write_into_a_bucket_replaces_and_deletes_only_what_is_his() {
         ];
         let expected =
             if conformance { "new own main's delete main's delete own" } else { "new own delete own" };
-        assert_eq!(let_in(asks.map(|(name, ask)| (name, ask.signed_by(Other)))).await, expected);
+        assert_eq!(authorize(asks.map(|(name, ask)| (name, ask.signed_by(Other)))).await, expected);
     }
 }
 
@@ -360,7 +360,7 @@ async fn requesters_who_pay_say_so_and_are_known() {
             let ask = ask.signed_by(who);
             (name, if header { ask.header("x-amz-request-payer", "requester") } else { ask })
         });
-        assert_eq!(let_in(asks).await, expected, "{who:?} {header}");
+        assert_eq!(authorize(asks).await, expected, "{who:?} {header}");
     }
 }
 
@@ -393,7 +393,7 @@ async fn a_condition_is_fulfilled_by_what_a_request_does_not_by_what_it_carries(
             let ask = ask.signed_by(Other);
             (name, if let Some((name, value)) = header { ask.header(name, value) } else { ask })
         });
-        assert_eq!(let_in(asks).await, expected, "{condition}");
+        assert_eq!(authorize(asks).await, expected, "{condition}");
     }
 }
 

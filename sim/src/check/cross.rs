@@ -41,7 +41,7 @@ impl Dice {
 
 /// How a history is made.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Made {
+enum Source {
     /// A register that each call meets at one moment between invocation and return, or never if it has no answer.
     Honest,
     /// Whatever value was written at any time, or not yet, for a read.
@@ -51,7 +51,7 @@ enum Made {
 }
 
 /// Calls of a few clients, each with one after the other.
-fn history(seed: u64, made: Made) -> Vec<RegisterCall> {
+fn history(seed: u64, made: Source) -> Vec<RegisterCall> {
     let mut dice = Dice(seed);
     let count = 3 + dice.below(10);
     let mut calls: Vec<(RegisterCall, u64)> = Vec::new();
@@ -85,10 +85,10 @@ fn history(seed: u64, made: Made) -> Vec<RegisterCall> {
             }
             Access::Read(read) => {
                 *read = match made {
-                    Made::Honest => value,
-                    Made::OneStaleRead if place == stale => before,
-                    Made::OneStaleRead => value,
-                    Made::Anyhow => Some(dice.below(count + 1)).filter(|number| *number > 0),
+                    Source::Honest => value,
+                    Source::OneStaleRead if place == stale => before,
+                    Source::OneStaleRead => value,
+                    Source::Anyhow => Some(dice.below(count + 1)).filter(|number| *number > 0),
                 }
             }
         }
@@ -104,7 +104,7 @@ fn searched(calls: &[RegisterCall]) -> Verdict {
     search(&Register, &calls, 1_000_000)
 }
 
-fn both_agree(seed: u64, made: Made) -> bool {
+fn both_agree(seed: u64, made: Source) -> bool {
     let calls = history(seed, made);
     let zones = register::linearizable(&calls);
     match searched(&calls) {
@@ -118,8 +118,8 @@ fn both_agree(seed: u64, made: Made) -> bool {
 #[test]
 fn the_engines_agree_on_three_hundred_thousand_histories() {
     let count = |made| (0..100_000).filter(|seed| both_agree(*seed, made)).count();
-    assert_eq!(count(Made::Honest), 100_000, "a register is linearizable");
-    let (stale, anyhow) = (count(Made::OneStaleRead), count(Made::Anyhow));
+    assert_eq!(count(Source::Honest), 100_000, "a register is linearizable");
+    let (stale, anyhow) = (count(Source::OneStaleRead), count(Source::Anyhow));
     // Both kinds of answer are common, or agreeing would mean little.
     assert!((10_000..90_000).contains(&stale), "{stale}");
     assert!((1_000..90_000).contains(&anyhow), "{anyhow}");

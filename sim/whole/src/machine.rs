@@ -394,8 +394,8 @@ impl Machine {
                 lost_after: Duration::from_secs(30),
                 scrub_after_start: Duration::from_secs(20),
                 scrub_pass: Duration::from_secs(60),
-                books: Duration::from_secs(20),
-                unnamed: Duration::from_secs(15),
+                reconcile_interval: Duration::from_secs(20),
+                orphan_grace: Duration::from_secs(15),
                 day: DAY,
             },
         }

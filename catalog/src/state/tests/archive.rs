@@ -41,7 +41,7 @@ fn a_former_leader_cannot_change_the_record_and_a_restore_ends_its_lineage() {
         |revision| Command::SetArchive(Box::new(Archive { revision, lineage: 7, ..Archive::default() }));
     group.run_any(set(1)).unwrap();
     assert_eq!(group.run_any(set(1)), Err(Refusal::Conflict));
-    group.state.begin_anew(b"", Restart::default()).unwrap();
+    group.state.recover_group(b"", Restart::default()).unwrap();
     assert_eq!(group.state.archive().archive, Archive { revision: 1, ..Archive::default() });
 }
 

@@ -196,7 +196,7 @@ fn the_future_and_the_time_that_a_restore_has_lost_are_errors() {
     let before = group.put_and_delete();
     let lost = Past { time: Timestamp(group.now + 50), snapshot: None };
     assert_eq!(group.get_at(lost, "k"), Err(HistoryError::Future));
-    group.state.begin_anew(b"", Restart::default()).unwrap();
+    group.state.recover_group(b"", Restart::default()).unwrap();
     group.now += 100;
     group.moment();
     let after = group.moment();

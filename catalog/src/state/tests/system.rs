@@ -498,7 +498,7 @@ fn a_restore_writes_its_settings_if_the_map_has_the_level_before_the_group() {
         assert!(!Feature::Settings.is_enabled_at(group.state.group_state().feature_level));
         let (map, settings) =
             (Some(ClusterMap { feature_level, ..map() }), vec![("hold".into(), "1".into())]);
-        group.state.begin_anew(b"", Restart { map, settings, ..Restart::default() }).unwrap();
+        group.state.recover_group(b"", Restart { map, settings, ..Restart::default() }).unwrap();
         let Answer::Settings(settings) = group.query(Query::Settings) else { panic!("another answer") };
         assert_eq!(settings.len(), written);
     }

@@ -5,7 +5,7 @@ use crate::{
     planted::{Plant, planted},
     write::{
         place::{Lagging, Refused},
-        quorum::{Patience, SlotProgress, Verdict, judge},
+        quorum::{SlotProgress, StragglerLimit, Verdict, judge},
         slot_stream::SlotEnd,
     },
 };
@@ -101,11 +101,11 @@ impl FanOut {
         Ok(lost)
     }
 
-    fn patience(&self) -> Patience {
+    fn patience(&self) -> StragglerLimit {
         if planted(Plant::AckAtK) {
-            return Patience { min: Duration::ZERO, factor: 0 };
+            return StragglerLimit { min: Duration::ZERO, factor: 0 };
         }
-        Patience { min: self.core.settings.straggler_min, factor: self.core.settings.straggler_factor }
+        StragglerLimit { min: self.core.settings.straggler_min, factor: self.core.settings.straggler_factor }
     }
 
     /// Waits for flushes until the quorum's rules say that it is enough.

@@ -1,7 +1,7 @@
 //! Names the settings of the source that Ashlar does not have, and the imported ones that mean something else here.
 
 use super::SettingsImport;
-use crate::{import::source::Trouble, mfa_delete, remotes::Kind};
+use crate::{import::source::ImportError, mfa_delete, remotes::Kind};
 use ashlar_catalog::import::ExceptionKind::{self, Note, Setting};
 use ashlar_s3api::{
     import::settings::{self, ENCRYPTION, LIFECYCLE, POLICY},
@@ -15,7 +15,7 @@ const POLICY_WARNINGS_MAX: usize = 100;
 
 impl SettingsImport<'_> {
     /// Each text begins with the name of its setting.
-    pub(super) async fn differences(&self) -> Result<Vec<(ExceptionKind, String)>, Trouble> {
+    pub(super) async fn differences(&self) -> Result<Vec<(ExceptionKind, String)>, ImportError> {
         let mut found = Box::pin(self.of_versioning()).await?;
         if self.source.remote.kind == Kind::Minio && self.imported.contains_key(POLICY) {
             let translated = translate_bucket_policy(&self.source.setting(POLICY).await?).unwrap_or_default();
@@ -32,7 +32,7 @@ impl SettingsImport<'_> {
         Ok(found)
     }
 
-    async fn of_versioning(&self) -> Result<Vec<(ExceptionKind, String)>, Trouble> {
+    async fn of_versioning(&self) -> Result<Vec<(ExceptionKind, String)>, ImportError> {
         let there = settings::content(&self.source.setting("versioning").await?)?.unwrap_or_default();
         let mut found = Vec::new();
         if let Some(bucket) = &self.plan.bucket
@@ -53,7 +53,7 @@ impl SettingsImport<'_> {
         Ok(found.into_iter().map(|(kind, text)| (kind, format!("versioning: {text}"))).collect())
     }
 
-    async fn unsupported(&self) -> Result<Vec<String>, Trouble> {
+    async fn unsupported(&self) -> Result<Vec<String>, ImportError> {
         let mut notes = Vec::new();
         if self.source.remote.kind != Kind::S3 {
             return Ok(notes);

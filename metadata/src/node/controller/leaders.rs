@@ -3,7 +3,7 @@
 //! Leaders leave nodes that drain, whose disk is slow to flush, whose clock is off, or that are given up; the others are
 //! spread so that no node leads two groups more than another that could take one.
 
-use super::{plan::Patience, views::Views};
+use super::{plan::Timeouts, views::Views};
 use crate::raft::status::{Condition, Role};
 use ashlar_placement::{ClusterMap, NodeState};
 use ashlar_types::{GroupId, NodeId, ReplicaId};
@@ -29,7 +29,7 @@ pub(crate) fn plan_leaders(
     map: &ClusterMap,
     views: &Views,
     now: Duration,
-    patience: Patience,
+    patience: Timeouts,
 ) -> Vec<Transfer> {
     let leader = |group: GroupId| views.leader(group, now, patience.down);
     let fit = |node: NodeId| {

@@ -29,7 +29,7 @@ const MOVES_AT_ONCE: usize = 4;
 
 /// When a silent node counts for what.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct Timeouts {
     /// A node silent for so long is not given anything new.
     pub(crate) down: Duration,
     /// A voter whose node is silent for so long, or cannot serve its replicas, is replaced.
@@ -61,7 +61,7 @@ pub(crate) enum MapChange {
     },
 }
 
-pub(crate) fn plan(map: &ClusterMap, views: &Views, now: Duration, patience: Patience) -> Vec<MapChange> {
+pub(crate) fn plan(map: &ClusterMap, views: &Views, now: Duration, patience: Timeouts) -> Vec<MapChange> {
     let planner = Planner { map, views, now, patience, incarnation: next_incarnation(map) };
     let mut changes = planner.damaged();
     changes.extend(planner.learners());
@@ -116,7 +116,7 @@ struct Planner<'a> {
     map: &'a ClusterMap,
     views: &'a Views,
     now: Duration,
-    patience: Patience,
+    patience: Timeouts,
     incarnation: Incarnation,
 }
 

@@ -22,7 +22,7 @@ pub struct NodeReport {
 }
 
 #[derive(Clone, Debug)]
-struct Heard {
+struct LastReport {
     at: Duration,
     report: NodeReport,
 }
@@ -30,7 +30,7 @@ struct Heard {
 #[derive(Clone, Debug)]
 pub(crate) struct Views {
     since: Duration,
-    heard: BTreeMap<NodeId, Heard>,
+    heard: BTreeMap<NodeId, LastReport>,
     /// Nodes that answer and have replicas that stopped, since when they said so without a break.
     failing: BTreeMap<NodeId, Duration>,
 }
@@ -47,7 +47,7 @@ impl Views {
         } else {
             self.failing.remove(&node);
         }
-        self.heard.insert(node, Heard { at, report });
+        self.heard.insert(node, LastReport { at, report });
     }
 
     pub(crate) fn silence(&self, node: NodeId, now: Duration) -> Duration {

@@ -10,7 +10,7 @@ use crate::{
         network::Network,
         propose::Admission,
         proposer::Proposer,
-        read::{self, Reads, Seat},
+        read::{self, Reads, ReplicaRef},
         runtime::Runtime,
         spool::{Spool, spill},
         watch::Watched,
@@ -92,7 +92,7 @@ impl Replica {
             })?;
         let (clock, admission, contact) = (Mutex::default(), Admission::new(), Mutex::default());
         let quiet_until = read::quiet(&shared, &raft);
-        let seat = Seat {
+        let seat = ReplicaRef {
             group,
             id,
             raft: raft.clone(),

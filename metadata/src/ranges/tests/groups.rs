@@ -57,7 +57,7 @@ impl State {
             self.log[..before].iter().filter(|(of, _)| *of == group).map(|(_, entry)| entry.clone());
         tables.apply(&Vec::from_iter(entries), b"").unwrap();
         let split = Vec::from_iter((group == HOME).then_some(BUCKET));
-        tables.begin_anew(b"", Restart { split, ..Restart::default() }).unwrap();
+        tables.recover_group(b"", Restart { split, ..Restart::default() }).unwrap();
         self.tables.insert(group, tables);
         self.recovered_at = self.log.len();
     }

@@ -20,8 +20,8 @@ async fn a_leader_of_the_earlier_members_does_not_overwrite_the_recovered_replic
     make_bucket(&client).await;
     partition(&client, put("kept", 1)).await.unwrap();
     cluster.settle(GROUP).await;
-    let recovered = node.begin_anew(GROUP, Incarnation(2), Restart::default()).await.unwrap();
-    node.open_anew(GROUP, recovered).await.unwrap();
+    let recovered = node.recover_group(GROUP, Incarnation(2), Restart::default()).await.unwrap();
+    node.open_recovered(GROUP, recovered).await.unwrap();
     let recovered_term = until("the recovered replica leads", async || leader(&cluster, &[1])).await.1;
 
     // Raft accepts a leader only with a higher term.

@@ -1,6 +1,6 @@
 //! The capacity of the drives of `ashlar dev`, whose disk also holds other files.
 
-use super::folder::{self, Made, MadeNode};
+use super::folder::{self, DevLayout, DevNode};
 use ashlar_member::config::DriveConfig;
 use ashlar_runtime::Disk;
 use std::{io, path::Path};
@@ -9,13 +9,13 @@ use std::{io, path::Path};
 const SHARE_MIN: u64 = 64 << 20;
 
 /// Each drive's part of the space that is free now.
-pub(super) fn free_share(disk: &dyn Disk, dir: &Path, made: &Made) -> io::Result<u64> {
+pub(super) fn free_share(disk: &dyn Disk, dir: &Path, made: &DevLayout) -> io::Result<u64> {
     let drives: u64 = made.nodes.iter().map(|node| u64::from(node.drives)).sum();
     Ok((disk.usage(dir)?.available_bytes / drives.max(1)).max(SHARE_MIN))
 }
 
 /// The drives of a node. Each may use the space that it already takes, and its share of the free space.
-pub(super) fn drives(dir: &Path, node: &MadeNode, free_share: u64) -> Vec<DriveConfig> {
+pub(super) fn drives(dir: &Path, node: &DevNode, free_share: u64) -> Vec<DriveConfig> {
     let paths = (1..=node.drives).map(|drive| folder::drive_dir(dir, node.number, drive));
     paths.map(|path| DriveConfig { capacity: Some(size(&path) + free_share), path }).collect()
 }

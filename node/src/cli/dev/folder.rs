@@ -35,9 +35,9 @@ const DRIVE_PREFIX: &str = "drive-";
 
 /// The layout that a directory was created with.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Made {
+pub(super) struct DevLayout {
     /// In the order of their numbers, without those that are missing.
-    pub(super) nodes: Vec<MadeNode>,
+    pub(super) nodes: Vec<DevNode>,
     /// k+m, where it is known.
     pub(super) profile: Option<String>,
     /// Numbers of nodes that `dev.json` lists and that are not in the directory any more.
@@ -45,7 +45,7 @@ pub(super) struct Made {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct MadeNode {
+pub(super) struct DevNode {
     /// The number in its directory's name, starting at 1.
     pub(super) number: u16,
     pub(super) drives: u16,
@@ -80,7 +80,7 @@ pub(super) fn drive_dir(dir: &Path, number: u16, drive: u16) -> PathBuf {
     node_dir(dir, number).join(format!("{DRIVE_PREFIX}{drive}"))
 }
 
-impl Made {
+impl DevLayout {
     /// `None` if no cluster was created here yet. Changes nothing.
     pub(super) fn find(disk: &dyn Disk, dir: &Path) -> anyhow::Result<Option<Self>> {
         let record = Record::load(disk, dir)?;
@@ -98,7 +98,7 @@ impl Made {
         let nodes = identities.into_iter().map(|(number, identity)| {
             let known = map.as_ref().and_then(|map| map.nodes.get(&identity.node));
             let drives = u16::try_from(identity.drives.len()).context("a node has too many drives")?;
-            Ok(MadeNode { number, drives, rpc: known.and_then(|node| node.rpc.parse().ok()) })
+            Ok(DevNode { number, drives, rpc: known.and_then(|node| node.rpc.parse().ok()) })
         });
         let nodes = nodes.collect::<anyhow::Result<Vec<_>>>()?;
         let listed = record.iter().flat_map(|record| &record.nodes).map(|node| node.number);
@@ -135,7 +135,7 @@ impl Made {
 }
 
 /// As in "1 node of 6 drives and 5 nodes of 2 drives, coded 4+2".
-impl fmt::Display for Made {
+impl fmt::Display for DevLayout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plural = |count: usize| if count == 1 { "" } else { "s" };
         for (at, alike) in self.nodes.chunk_by(|one, other| one.drives == other.drives).enumerate() {
@@ -174,7 +174,7 @@ impl Record {
 }
 
 /// Removes the remains of an interrupted first run. Fails while another process uses them.
-pub(super) fn begin_anew(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
+pub(super) fn reset(disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
     for number in numbers(disk, dir)? {
         let (node, data) = (node_dir(dir, number), data_dir(dir, number));
         let ours = |name: &String| name == DATA || name.starts_with(DRIVE_PREFIX);
@@ -311,7 +311,7 @@ mod tests {
         }
     }
 
-    fn drives(made: &Made) -> Vec<(u16, u16)> {
+    fn drives(made: &DevLayout) -> Vec<(u16, u16)> {
         made.nodes.iter().map(|node| (node.number, node.drives)).collect()
     }
 
@@ -324,7 +324,7 @@ mod tests {
         fs::create_dir_all(data_dir(dir.path(), 3)).unwrap();
         fs::create_dir(data_dir(dir.path(), 1).join("metadata/group-1")).unwrap();
 
-        let made = Made::find(&RealDisk, dir.path()).unwrap().unwrap();
+        let made = DevLayout::find(&RealDisk, dir.path()).unwrap().unwrap();
         assert_eq!(drives(&made), [(1, 6), (2, 2)]);
         assert_eq!(made.nodes[1].rpc, Some(SocketAddr::from(([127, 0, 0, 1], 9101))));
         assert_eq!(made.to_string(), "1 node of 6 drives and 1 node of 2 drives");
@@ -336,27 +336,27 @@ mod tests {
         for number in 1..=3 {
             join(dir.path(), number, 2);
         }
-        let node = |number| MadeNode { number, drives: 2, rpc: None };
+        let node = |number| DevNode { number, drives: 2, rpc: None };
         let nodes = (1..=3).map(node).collect();
-        let made = Made { nodes, profile: Some("4+2".into()), missing: Vec::new() };
+        let made = DevLayout { nodes, profile: Some("4+2".into()), missing: Vec::new() };
         made.store(&RealDisk, dir.path()).unwrap();
         fs::remove_dir_all(node_dir(dir.path(), 2)).unwrap();
 
-        let found = Made::find(&RealDisk, dir.path()).unwrap().unwrap();
+        let found = DevLayout::find(&RealDisk, dir.path()).unwrap().unwrap();
         assert_eq!((drives(&found), found.missing), (vec![(1, 2), (3, 2)], vec![2]));
         assert_eq!(found.profile, made.profile);
 
         for number in [1, 3] {
             fs::remove_dir_all(node_dir(dir.path(), number)).unwrap();
         }
-        Made::find(&RealDisk, dir.path()).unwrap_err();
+        DevLayout::find(&RealDisk, dir.path()).unwrap_err();
     }
 
     #[test]
     fn a_newer_record_is_refused() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join(FILE), r#"{"format_version": 2, "shape": "another"}"#).unwrap();
-        let error = Made::find(&RealDisk, dir.path()).unwrap_err().to_string();
+        let error = DevLayout::find(&RealDisk, dir.path()).unwrap_err().to_string();
         assert!(error.contains("newer version (format 2)"), "{error}");
     }
 
@@ -365,21 +365,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         join(dir.path(), 1, 2);
         fs::write(node_dir(dir.path(), 1).join("notes"), "mine").unwrap();
-        assert_eq!(Made::find(&RealDisk, dir.path()).unwrap(), None, "it was never bootstrapped");
+        assert_eq!(DevLayout::find(&RealDisk, dir.path()).unwrap(), None, "it was never bootstrapped");
 
         // A node that has lost its metadata still has its shards.
         let segment = drive_dir(dir.path(), 1, 2).join("log/0000000000000001.seg");
         fs::write(&segment, [0; 8192]).unwrap();
-        assert_eq!(Made::find(&RealDisk, dir.path()).unwrap(), None, "the segment was made ahead");
+        assert_eq!(DevLayout::find(&RealDisk, dir.path()).unwrap(), None, "the segment was made ahead");
         fs::write(&segment, [&[0; 4096], &b"ASHLARBA"[..]].concat()).unwrap();
-        assert!(Made::find(&RealDisk, dir.path()).unwrap().is_some());
+        assert!(DevLayout::find(&RealDisk, dir.path()).unwrap().is_some());
         fs::remove_file(&segment).unwrap();
 
         let held = lock(&RealDisk, &data_dir(dir.path(), 1)).unwrap();
-        begin_anew(&RealDisk, dir.path()).unwrap_err();
+        reset(&RealDisk, dir.path()).unwrap_err();
         assert!(data_dir(dir.path(), 1).join("node.json").exists(), "another process forms it");
         drop(held);
-        begin_anew(&RealDisk, dir.path()).unwrap();
+        reset(&RealDisk, dir.path()).unwrap();
         assert_eq!(names(&RealDisk, &node_dir(dir.path(), 1)).unwrap(), ["notes"]);
     }
 }

@@ -1,7 +1,7 @@
 //! The table that `ashlar jobs` prints.
 
 use crate::cli::escape;
-use ashlar_member::tls::Outlook;
+use ashlar_member::text::utc_minute;
 use ashlar_proto::admin as wire;
 
 const HEADINGS: [&str; 8] =
@@ -17,7 +17,7 @@ pub(super) fn show(reply: &wire::JobsReply) -> String {
     rows.extend(reply.jobs.iter().map(|job| row(job, ago)));
     let mut lines = crate::cli::table::lines(&rows, HEADINGS.len());
     let pauses = reply.jobs.iter().filter(|job| job.paused).map(|job| match job.paused_until_ms {
-        Some(until) => format!("{} is paused until {}", job.name, Outlook::minute(until)),
+        Some(until) => format!("{} is paused until {}", job.name, utc_minute(until)),
         None if !job.can_pause => format!("{} is held until `ashlar restore confirm`", job.name),
         None => format!("{0} is paused until `ashlar jobs resume {0}`", job.name),
     });

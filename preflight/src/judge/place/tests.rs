@@ -82,7 +82,7 @@ fn a_directory_that_cannot_be_written_fails_with_its_remedy() {
         (TroubleKind::NotADirectory, "is a file"),
         (TroubleKind::Other, "dmesg"),
     ] {
-        let trouble = Trouble { kind, text: "the reason".into() };
+        let trouble = ProbeError { kind, text: "the reason".into() };
         let same = trouble.clone();
         let (state, text) = found(Check::Directory, |place| place.flushes = Flushing::Failed(trouble));
         assert!(state == State::Failed && text.contains("the reason") && text.contains(remedy), "{text}");

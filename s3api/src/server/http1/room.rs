@@ -38,7 +38,7 @@ const PIECE_LEN: usize = 16 << 10;
 /// A client that takes longer for what was sent gains nothing from wide buffers.
 const SLOW: Duration = Duration::from_secs(1);
 
-pub(super) struct Room {
+pub(super) struct BufferBudget {
     places: Arc<ConnectionPermits>,
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
@@ -65,7 +65,7 @@ struct State {
     quiet_since: Duration,
 }
 
-impl Room {
+impl BufferBudget {
     pub(super) fn new(places: Arc<ConnectionPermits>, clock: Arc<dyn Clock>) -> Arc<Self> {
         let state = State {
             wide: None,
@@ -131,7 +131,7 @@ impl Room {
 }
 
 /// A request in flight, until it is dropped.
-pub(super) struct Running(Arc<Room>);
+pub(super) struct Running(Arc<BufferBudget>);
 
 impl Running {
     pub(super) fn respond(self, body: ResponseBody) -> RoomBody {
@@ -210,15 +210,15 @@ impl Body for RoomBody {
 type Widening = Pin<Box<dyn Future<Output = Result<OwnedSemaphorePermit, AcquireError>> + Send>>;
 
 /// The stream that hyper reads and writes. Closing it does nothing: that is done once hyper's buffers are gone.
-pub(super) struct RoomStream {
+pub(super) struct BudgetedStream {
     inner: ReadAhead<Box<dyn Connection>>,
-    room: Arc<Room>,
+    room: Arc<BufferBudget>,
     /// Runs while the rest of a long head waits for a wide place.
     widening: Option<Widening>,
 }
 
-impl RoomStream {
-    pub(super) fn new(inner: ReadAhead<Box<dyn Connection>>, room: Arc<Room>) -> Self {
+impl BudgetedStream {
+    pub(super) fn new(inner: ReadAhead<Box<dyn Connection>>, room: Arc<BufferBudget>) -> Self {
         Self { inner, room, widening: None }
     }
 
@@ -242,7 +242,7 @@ impl RoomStream {
     }
 }
 
-impl AsyncRead for RoomStream {
+impl AsyncRead for BudgetedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -264,7 +264,7 @@ impl AsyncRead for RoomStream {
     }
 }
 
-impl RoomStream {
+impl BudgetedStream {
     fn wrote<T>(&self, outcome: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         let mut state = self.room.state();
         state.is_sending = true;
@@ -275,7 +275,7 @@ impl RoomStream {
     }
 }
 
-impl AsyncWrite for RoomStream {
+impl AsyncWrite for BudgetedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let outcome = Pin::new(&mut self.inner).poll_write(cx, buf);
         self.wrote(outcome)

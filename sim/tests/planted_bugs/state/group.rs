@@ -201,9 +201,9 @@ impl Group {
         }
     }
 
-    pub(super) fn begin_anew(&self) {
+    pub(super) fn recover_group(&self) {
         let position = self.replica.state.position().unwrap().unwrap();
-        self.replica.state.begin_anew(&position, Default::default()).unwrap();
+        self.replica.state.recover_group(&position, Default::default()).unwrap();
     }
 
     /// Raises the write epoch until requests of the present one are below the floor.

@@ -20,7 +20,7 @@ pub(super) fn are_known_by_their_commands() -> Result<(), String> {
 pub(super) fn of_a_lost_history_have_expired() -> Result<(), String> {
     let mut group = Group::with_buckets();
     let request = group.request();
-    group.begin_anew();
+    group.recover_group();
     let late = group.apply(Some(request), Command::Nothing);
     if Group::is_expired(&late) {
         Ok(())

@@ -104,7 +104,7 @@ pub(super) struct Seen {
 impl Seen {
     /// `used`: the placement groups of the objects.
     pub(super) fn check(&mut self, map: &ClusterMap, used: &BTreeSet<PgId>) -> Result<(), String> {
-        let history = |epoch: u64| ashlar_metadata::node::anew::history_of(ashlar_types::MapEpoch(epoch));
+        let history = |epoch: u64| ashlar_metadata::node::recover::history_of(ashlar_types::MapEpoch(epoch));
         if history(map.epoch.0) != history(self.epoch) {
             *self = Self::default();
         } else if map.epoch.0 < self.epoch {

@@ -40,7 +40,7 @@ pub(super) struct Sample {
     /// The range directory of the bucket, if it is split and its home has a leader.
     pub(super) directory: Option<Box<Directory>>,
     /// From the newest leader of each group of the bucket, with its incarnation and term.
-    manifests: BTreeMap<GroupId, (Tenure, BTreeMap<u64, Manifest>)>,
+    manifests: BTreeMap<GroupId, (Leadership, BTreeMap<u64, Manifest>)>,
     /// Its shares in the groups that have a leader.
     pub(super) shares: BTreeMap<GroupId, Share>,
     pub(super) truth: Truth,
@@ -48,7 +48,7 @@ pub(super) struct Sample {
     pub(super) is_any_starting: bool,
 }
 
-type Tenure = (u32, u64);
+type Leadership = (u32, u64);
 
 #[derive(Clone)]
 pub(super) struct Manifest {

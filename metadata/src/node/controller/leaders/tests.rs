@@ -5,7 +5,7 @@ use crate::{node::controller::views::NodeReport, raft::status::GroupStatus};
 use ashlar_placement::{Labels, Node};
 use ashlar_types::{ClusterId, Incarnation};
 
-const PATIENCE: Patience = Patience { down: Duration::from_secs(5), dead: Duration::from_secs(600) };
+const PATIENCE: Timeouts = Timeouts { down: Duration::from_secs(5), dead: Duration::from_secs(600) };
 const NOW: Duration = Duration::from_secs(1000);
 
 fn replica(node: u32) -> ReplicaId {

@@ -6,7 +6,7 @@ use ashlar_placement::{Labels, Node};
 use ashlar_types::{ClusterId, FailureDomain, Profile, ProfileId};
 use proptest::prelude::*;
 
-const PATIENCE: Patience = Patience { down: Duration::from_secs(5), dead: Duration::from_secs(600) };
+const PATIENCE: Timeouts = Timeouts { down: Duration::from_secs(5), dead: Duration::from_secs(600) };
 const GROUPS: u32 = 4;
 
 fn node() -> Node {
@@ -350,7 +350,7 @@ enum Event {
     Drain(u32),
     Serve(u32),
     Turns(u32),
-    Patience,
+    Timeouts,
 }
 
 fn event() -> impl Strategy<Value = Event> {
@@ -363,7 +363,7 @@ fn event() -> impl Strategy<Value = Event> {
         node.clone().prop_map(Event::Drain),
         node.prop_map(Event::Serve),
         (1_u32..6).prop_map(Event::Turns),
-        Just(Event::Patience),
+        Just(Event::Timeouts),
     ]
 }
 
@@ -405,7 +405,7 @@ proptest! {
                 Event::Drain(node) => world.set_state(node, NodeState::Draining),
                 Event::Serve(node) => world.set_state(node, NodeState::Member),
                 Event::Turns(turns) => (0..turns).for_each(|_| drop(world.turn())),
-                Event::Patience => world.now += PATIENCE.dead,
+                Event::Timeouts => world.now += PATIENCE.dead,
             }
         }
         world.silent_since.clear();

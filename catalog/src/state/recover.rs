@@ -44,11 +44,11 @@ impl Default for Restart {
 
 impl StateMachine {
     /// Goes on at `position`, durably.
-    pub fn begin_anew(&self, position: &[u8], restart: Restart) -> Result<(), StateError> {
+    pub fn recover_group(&self, position: &[u8], restart: Restart) -> Result<(), StateError> {
         self.change(|cached, recent| {
             let mut apply = Apply::new(self.group, Overlay::new(&*self.kv, &self.gaps), cached, recent);
             if !planted(Plant::NumbersComeBack) {
-                apply.begin_anew(restart.map.as_ref().or(cached.map.as_deref()), restart.jump)?;
+                apply.recover_group(restart.map.as_ref().or(cached.map.as_deref()), restart.jump)?;
             }
             apply.end_archive();
             apply.open_gap()?;
@@ -70,7 +70,7 @@ impl StateMachine {
 }
 
 impl Apply<'_> {
-    fn begin_anew(&mut self, map: Option<&ClusterMap>, jump: u64) -> Result<(), StateError> {
+    fn recover_group(&mut self, map: Option<&ClusterMap>, jump: u64) -> Result<(), StateError> {
         self.group.write_epoch.0 += jump;
         self.group.next_garbage += jump;
         self.group.revision.0 += jump;
@@ -81,7 +81,7 @@ impl Apply<'_> {
         if self.group.has(Feature::RecoveryMarks) {
             let last_node = map.and_then(|map| map.nodes.last_key_value()).map_or(0, |(id, _)| id.0);
             let last_drive = map.and_then(|map| map.drives.last_key_value()).map_or(0, |(id, _)| id.0);
-            self.group.set_begun_anew(last_node + NODES, last_drive + DRIVES);
+            self.group.set_recovered(last_node + NODES, last_drive + DRIVES);
         }
         for row in self.keys(Table::Counters, &KeyRange::all(), usize::MAX)? {
             let bucket = row.first_chunk().copied().ok_or(StateError::Key { table: Table::Counters })?;

@@ -1,4 +1,4 @@
-//! A group that goes on with one replica alone: see [`StateMachine::begin_anew`].
+//! A group that goes on with one replica alone: see [`StateMachine::recover_group`].
 //!
 //! Its log begins after all that the tables cover, with a vote above all that the old members gave. The replica gets a new
 //! incarnation, so that none of them is a member any more.
@@ -78,7 +78,7 @@ pub(crate) fn settle(
     let members = Membership::new_with_defaults(vec![BTreeSet::from([id.raft_id()])], []);
     let last_membership = StoredMembership::new(last_applied, members);
     let position = SnapshotMeta { last_log_id: last_applied, last_membership };
-    state.begin_anew(&encode_position(&position), restart)?;
+    state.recover_group(&encode_position(&position), restart)?;
     Ok(last_applied)
 }
 

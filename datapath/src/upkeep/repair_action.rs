@@ -7,7 +7,7 @@ use ashlar_types::{Chunk, DriveId, Interval, MissingSlot, SlotIndex};
 
 /// The action for a good shard that has a repair row because it was crowded or had to leave its drive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Course {
+pub(super) enum RepairAction {
     /// Move it to the drive that its placement group assigns.
     Go,
     /// It is placed as well as the others; remove the row.
@@ -18,20 +18,25 @@ pub(super) enum Course {
 }
 
 /// `slot` has the interval of the current map; the row may be from an `earlier` one.
-pub(super) fn course(map: &ClusterMap, found: &ChunkAnswer, slot: MissingSlot, earlier: Interval) -> Course {
+pub(super) fn course(
+    map: &ClusterMap,
+    found: &ChunkAnswer,
+    slot: MissingSlot,
+    earlier: Interval,
+) -> RepairAction {
     let chunk = &found.chunk;
     let stands = chunk.slots.get(usize::from(slot.slot.0)).copied().flatten();
-    let Some(own) = placed(map, slot) else { return Course::Wait };
+    let Some(own) = placed(map, slot) else { return RepairAction::Wait };
     if stands == Some(own) && slot.interval > earlier {
         // A move was cancelled, or the drive is no longer being drained.
-        return Course::Stay(own);
+        return RepairAction::Stay(own);
     }
     let is_queued = |slot: SlotIndex| found.repairs.iter().any(|(queued, _)| *queued == slot);
     let occupants = (0..).map(SlotIndex).zip(&chunk.slots).filter(|(_, drive)| **drive == Some(own));
     // Of two occupants, the queued one may be waiting for this very slot.
     let other =
         occupants.map(|(other, _)| other).min_by_key(|other| (*other != slot.slot, is_queued(*other)));
-    let Some(other) = other else { return Course::Go };
+    let Some(other) = other else { return RepairAction::Go };
     let profile = map.profiles.get(&found.profile);
     let is_crowded = profile.is_none_or(|profile| crowded_slots(map, profile, chunk).contains(&slot.slot));
     let has_to_leave = displaced_slots(map, chunk).iter().any(|(displaced, _)| *displaced == slot.slot);
@@ -39,9 +44,9 @@ pub(super) fn course(map: &ClusterMap, found: &ChunkAnswer, slot: MissingSlot, e
     // cannot move, and need not.
     let is_in_the_way = other != slot.slot && (strays(map, chunk).next().is_some() || shares_a_drive(chunk));
     match stands.filter(|_| !is_crowded && !has_to_leave && !is_in_the_way) {
-        Some(stands) => Course::Stay(stands),
-        None if is_queued(other) => Course::Wait,
-        None => Course::After(other, own),
+        Some(stands) => RepairAction::Stay(stands),
+        None if is_queued(other) => RepairAction::Wait,
+        None => RepairAction::After(other, own),
     }
 }
 
@@ -90,14 +95,14 @@ mod tests {
             let chunk = ChunkId { blob: BlobId(1), index: 0 };
             let row = MissingSlot { chunk, slot, pg: PgId(1), interval: Interval(1) };
             match course(map, found, row, Interval(1)) {
-                Course::Go => {
+                RepairAction::Go => {
                     assert!(!found.chunk.slots.contains(&placed(map, row)), "{found:?}");
                     found.chunk.slots[usize::from(slot.0)] = placed(map, row);
                     rows.remove(&slot)
                 }
-                Course::Stay(_) => rows.remove(&slot),
-                Course::After(other, _) => rows.insert(other),
-                Course::Wait => continue,
+                RepairAction::Stay(_) => rows.remove(&slot),
+                RepairAction::After(other, _) => rows.insert(other),
+                RepairAction::Wait => continue,
             };
             found.repairs = listed(&rows);
         }

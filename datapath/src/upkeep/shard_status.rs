@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const EPOCHS_OF_ONE_HISTORY: u64 = 1 << 19;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
+pub enum ShardStatus {
     /// An object references it, or reads may look for it on this drive.
     Named,
     /// Not referenced yet: its writer may still be running.
@@ -81,7 +81,7 @@ impl ObjectStore {
         drive: DriveId,
         shards: &[ShardMeta],
         floors: &Floors,
-    ) -> Result<Vec<Standing>, ObjectError> {
+    ) -> Result<Vec<ShardStatus>, ObjectError> {
         let (core, mut referenced) = (&self.0, BTreeSet::new());
         for &group in floors.groups.keys() {
             let of_group: Vec<&ShardMeta> = shards.iter().filter(|shard| shard.group == group).collect();
@@ -100,7 +100,7 @@ impl ObjectStore {
         let judged = stream::iter(0..shards.len()).map(|at| async move {
             let shard = &shards[at];
             if referenced.contains(&shard.id) {
-                Ok(Standing::Named)
+                Ok(ShardStatus::Named)
             } else {
                 self.standing(drive, shard, floors).await
             }
@@ -115,14 +115,14 @@ impl ObjectStore {
         drive: DriveId,
         shard: &ShardMeta,
         floors: &Floors,
-    ) -> Result<Standing, ObjectError> {
+    ) -> Result<ShardStatus, ObjectError> {
         let core = &self.0;
         let ShardMeta { id, group, key, write_epoch, .. } = shard;
         // Only a restore or recovery drops a group that has had objects.
         if core.map().is_group_dropped(*group) {
-            return Ok(Standing::BeforeRestore);
+            return Ok(ShardStatus::BeforeRestore);
         }
-        let Some(state) = floors.groups.get(group) else { return Ok(Standing::Young) };
+        let Some(state) = floors.groups.get(group) else { return Ok(ShardStatus::Young) };
         let (mut floor, mut checked) = (state.floor, None);
         // The other groups of a split bucket follow its home's floor with a delay.
         if floors.split.contains(&shard.bucket)
@@ -130,7 +130,7 @@ impl ObjectStore {
                 core.ask_ranges(*group, RangeQuery::Directory(shard.bucket)).await?
         {
             if directory.owners.get(key.as_str()).is_none() {
-                return Ok(Standing::BeforeRestore);
+                return Ok(ShardStatus::BeforeRestore);
             }
             (floor, checked) = (floor.min(directory.floor), directory.checked_epoch);
         }
@@ -155,17 +155,17 @@ impl ObjectStore {
             was_latest = true;
         };
         if is_named {
-            return Ok(Standing::Named);
+            return Ok(ShardStatus::Named);
         }
         // After two restores, the history in between may have the higher epochs.
         Ok(if state.write_epoch.0.abs_diff(write_epoch.0) > EPOCHS_OF_ONE_HISTORY {
-            Standing::BeforeRestore
+            ShardStatus::BeforeRestore
         } else if *write_epoch >= floor {
-            Standing::Young
+            ShardStatus::Young
         } else if Some(*write_epoch) <= checked {
-            Standing::BeforeRestore
+            ShardStatus::BeforeRestore
         } else {
-            Standing::Unnamed
+            ShardStatus::Unnamed
         })
     }
 

@@ -23,7 +23,7 @@ pub struct Background {
 
 /// The kind of operation that a client waits for. Latencies are compared only within a kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Felt {
+pub(crate) enum OperationKind {
     Lookup,
     Row,
     Flush,
@@ -43,7 +43,7 @@ const STEP: u32 = 5;
 const REST_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
-pub(crate) struct GiveWay {
+pub(crate) struct Throttle {
     state: Mutex<State>,
     /// A copy of [`State::used`], so that only the first sample of a second takes the lock.
     used: AtomicU64,
@@ -82,7 +82,7 @@ impl Default for Background {
     }
 }
 
-impl Default for GiveWay {
+impl Default for Throttle {
     fn default() -> Self {
         let limits = Background::default();
         let kinds = Default::default();
@@ -91,7 +91,7 @@ impl Default for GiveWay {
     }
 }
 
-impl GiveWay {
+impl Throttle {
     pub(crate) fn set(&self, limits: Background, others: u32) {
         self.with(|state| {
             state.limits = limits;
@@ -99,7 +99,7 @@ impl GiveWay {
         });
     }
 
-    pub(crate) fn felt(&self, kind: Felt, latency: Duration, now: Duration) {
+    pub(crate) fn felt(&self, kind: OperationKind, latency: Duration, now: Duration) {
         if self.used.load(Ordering::Relaxed) != now.as_secs() {
             self.with(|state| {
                 state.advance(now, &self.samples);
@@ -203,15 +203,15 @@ mod tests {
 
     const LIMITS: Background = Background { floor: 15, latency: 130 };
 
-    fn second(way: &GiveWay, second: u64, latency_ms: u64) -> u32 {
+    fn second(way: &Throttle, second: u64, latency_ms: u64) -> u32 {
         let now = Duration::from_secs(second);
-        (0..20).for_each(|_| way.felt(Felt::Row, Duration::from_millis(latency_ms), now));
+        (0..20).for_each(|_| way.felt(OperationKind::Row, Duration::from_millis(latency_ms), now));
         way.share(now + Duration::from_secs(1))
     }
 
     #[test]
     fn what_no_client_uses_is_taken() {
-        let way = GiveWay::default();
+        let way = Throttle::default();
         assert_eq!(way.rest(Duration::from_secs(1), Duration::from_secs(5)), Duration::ZERO);
         assert_eq!(second(&way, 10, 5), 20, "clients come first");
         assert_eq!(way.share(Duration::from_secs(14)), 100);
@@ -219,7 +219,7 @@ mod tests {
 
     #[test]
     fn clients_that_wait_longer_than_they_have_to_are_given_way() {
-        let way = GiveWay::default();
+        let way = Throttle::default();
         way.set(LIMITS, 100);
         let shares: Vec<u32> = (10..40).map(|at| second(&way, at, 5)).collect();
         assert_eq!(shares[29], 100, "{shares:?}");
@@ -233,7 +233,7 @@ mod tests {
 
     #[test]
     fn clients_of_other_nodes_count_and_the_floor_holds() {
-        let way = GiveWay::default();
+        let way = Throttle::default();
         way.set(LIMITS, 30);
         assert_eq!(way.share(Duration::from_secs(1)), 30);
         assert_eq!(way.own_share(Duration::from_secs(1)), 100, "what is told to others");

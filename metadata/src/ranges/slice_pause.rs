@@ -22,7 +22,7 @@ pub(super) const RENEWAL: Duration = Duration::from_secs(10);
 pub(super) const POLL: Duration = Duration::from_millis(20);
 
 /// Dropping it ends the pause.
-pub struct Standstill {
+pub struct SlicePause {
     router: Arc<Router>,
     groups: Vec<GroupId>,
     seen: Vec<Activity>,
@@ -35,7 +35,7 @@ impl Router {
         self: &Arc<Self>,
         mut groups: Vec<GroupId>,
         deadline: Duration,
-    ) -> Result<Standstill, MetadataError> {
+    ) -> Result<SlicePause, MetadataError> {
         groups.retain(|group| *group != GroupId::SYSTEM);
         let (mut seen, end) =
             (self.activity(&groups, deadline).await?, self.env.clock.monotonic() + deadline);
@@ -57,7 +57,7 @@ impl Router {
             self.env.clock.sleep(POLL).await;
             seen[index] = self.activity(&groups[index..=index], deadline).await?[0];
         }
-        Ok(Standstill { router: Arc::clone(self), groups, seen, _running: running })
+        Ok(SlicePause { router: Arc::clone(self), groups, seen, _running: running })
     }
 
     async fn keep_paused(
@@ -107,7 +107,7 @@ pub(super) fn homes(groups: &[GroupId], seen: &[Activity]) -> Vec<GroupId> {
     groups.iter().zip(seen).filter(|(_, is)| is.has_split_buckets).map(|(id, _)| *id).collect()
 }
 
-impl Standstill {
+impl SlicePause {
     /// Whether every key has stayed in its group, and none can be in a group that the caller did not read.
     #[ashlar_runtime::boxed]
     pub async fn has_held(&self, deadline: Duration) -> Result<bool, MetadataError> {

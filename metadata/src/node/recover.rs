@@ -1,7 +1,7 @@
 //! Groups that lost their majority, or all of their cluster, and go on from what is left of them.
 //!
 //! ```text
-//! a replica here  -begin_anew-> closed, alone in its group  -the map lists it-> open_anew
+//! a replica here  -recover_group-> closed, alone in its group  -the map lists it-> open_recovered
 //! copies of all groups  -restore-> a metadata directory, before its node starts
 //! ```
 //! The old members may come back, a majority of them even. They are told from the new ones by their incarnations. Where group 0
@@ -11,8 +11,8 @@ use super::{Closed, MetadataNode, chain, files};
 use crate::{
     log::{CurrentLog, LogError, NodeLog},
     raft::{
-        anew,
         network::AddressBook,
+        recover,
         replica::{Replica, ReplicaError, Shared},
         runtime::Ticks,
         status::Condition,
@@ -92,9 +92,9 @@ pub(super) fn is_of_older_history(map: &ClusterMap, group: GroupId, id: ReplicaI
 
 impl MetadataNode {
     /// Makes the replica here the only member of its group, under an incarnation that the map does not list yet. It stays
-    /// closed until `open_anew`.
+    /// closed until `open_recovered`.
     #[ashlar_runtime::boxed]
-    pub async fn begin_anew(
+    pub async fn recover_group(
         &self,
         group: GroupId,
         incarnation: Incarnation,
@@ -107,7 +107,7 @@ impl MetadataNode {
         open.shut_down().await;
         drop(open);
         let dir = files::dir(&self.config.dir, group);
-        let begun = anew::from_replica(&self.shared, group, (old, new), &dir, restart).await;
+        let begun = recover::from_replica(&self.shared, group, (old, new), &dir, restart).await;
         let begun = match begun {
             Ok(()) => {
                 let (disk, root) = (Arc::clone(&self.shared.env.disk), self.config.dir.clone());
@@ -138,9 +138,9 @@ impl MetadataNode {
         Ok(new)
     }
 
-    /// Opens what `begin_anew` left closed.
+    /// Opens what `recover_group` left closed.
     #[ashlar_runtime::boxed]
-    pub async fn open_anew(&self, group: GroupId, id: ReplicaId) -> Result<(), ReplicaError> {
+    pub async fn open_recovered(&self, group: GroupId, id: ReplicaId) -> Result<(), ReplicaError> {
         let _changing = self.changing.lock().await;
         self.open(group, id).await?;
         lock(&self.closed).remove(&group);
@@ -274,9 +274,9 @@ pub async fn restore(
             }
         };
         let state = adopt(&shared, &dir, &scratch, group, id)?;
-        let last = anew::settle(&state, id, restart)?;
+        let last = recover::settle(&state, id, restart)?;
         drop(state);
-        anew::begin_log(&shared, group, id, last.map_or(0, |last| last.leader_id.term)).await?;
+        recover::begin_log(&shared, group, id, last.map_or(0, |last| last.leader_id.term)).await?;
     }
     let map = restored.and_then(|(_, restart)| restart.map).ok_or(RestoreError::NoMap)?;
     files::save_map(&*env.disk, &dir, &map)?;
