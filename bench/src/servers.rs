@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counters_become_rates_also_of_a_server_that_began_anew() {
+    fn counters_become_rates_also_for_a_restarted_server() {
         let drive = |flushes: f64| DriveCounters {
             flushes,
             flush_seconds: flushes / 1000.0,

@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_condition_is_waited_for_and_a_deadline_tells_the_last_reason() {
+    async fn a_condition_is_waited_for_and_a_timeout_reports_the_last_reason() {
         let mut looks = 0;
         let third = async || {
             looks += 1;

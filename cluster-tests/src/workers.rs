@@ -47,7 +47,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[tokio::test]
-    async fn each_item_is_worked_on_once_and_a_failure_is_told() {
+    async fn each_item_is_processed_once_and_a_failure_is_reported() {
         let sum = Arc::new(AtomicUsize::new(0));
         let add = {
             let sum = Arc::clone(&sum);

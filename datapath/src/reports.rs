@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_is_told_once_until_its_time_is_over() {
+    fn a_slot_is_reported_once_per_interval() {
         let reporter = Reporter::new(10, Duration::from_secs(600));
         assert!(reporter.admit(slot(1), Duration::from_secs(5)));
         assert!(!reporter.admit(slot(1), Duration::from_secs(604)));
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_of_what_was_told_is_bounded() {
+    fn memory_of_past_reports_is_bounded() {
         let reporter = Reporter::new(u32::MAX, Duration::from_secs(600));
         for index in 0..3 * u32::try_from(REMEMBERED_MAX).unwrap() {
             assert!(reporter.admit(slot(index), Duration::from_secs(1)));

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn the_log_goes_on_in_the_file_that_has_its_name() {
+    fn the_log_continues_in_the_file_that_has_its_name() {
         let dir = tempfile::tempdir().unwrap();
         let [path, old] = ["access.log", "access.log.1"].map(|name| dir.path().join(name));
         fs::write(&path, "before\n").unwrap();

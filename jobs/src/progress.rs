@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_is_told_from_what_was_done_lately() {
+    fn the_end_is_estimated_from_recent_progress() {
         let (progress, at) = (Progress::default(), Duration::from_secs);
         assert_eq!((progress.note(at(1), 0), progress.rate()), (None, None));
         assert_eq!((progress.note(at(10), 1000), progress.rate()), (None, None));

@@ -246,7 +246,7 @@ fn a_committed_replacement_is_durable<S: Subject>() {
     assert_eq!(dump(subject.kv()), Model::from([((Table::Current, b"new".to_vec()), b"2".to_vec())]));
 }
 
-fn a_scan_ends_when_it_is_told<S: Subject>() {
+fn a_scan_stops_on_request<S: Subject>() {
     let subject = S::make();
     for key in [b"a", b"b", b"c"] {
         put(subject.kv(), Table::Current, key, b"");
@@ -287,9 +287,9 @@ fn committed_replacements_are_durable() {
 }
 
 #[test]
-fn scans_end_when_they_are_told() {
-    a_scan_ends_when_it_is_told::<MemKv>();
-    a_scan_ends_when_it_is_told::<OnDisk>();
+fn scans_stop_on_request() {
+    a_scan_stops_on_request::<MemKv>();
+    a_scan_stops_on_request::<OnDisk>();
 }
 
 #[test]

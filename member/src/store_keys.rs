@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_lies_encrypted_stays_so() {
+    async fn an_encrypted_file_stays_encrypted() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("keys");
         let (first, second) = (&Says(Some("first one")), &Says(Some("second one")));

@@ -164,7 +164,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_time_lies_in_the_class_that_ends_after_it(us in 1_u64..1 << 31) {
+        fn a_time_falls_in_the_class_that_ends_after_it(us in 1_u64..1 << 31) {
             let class = class(us);
             prop_assert!(us <= end_us(class), "{us} {class} {}", end_us(class));
             prop_assert!(class < 2 || us > end_us(class - 2));

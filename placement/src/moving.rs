@@ -383,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_lost_at_a_time_than_parity_makes_good() {
+    fn no_more_is_lost_at_a_time_than_parity_can_restore() {
         // 2+2 over six nodes of two drives.
         let mut map = map();
         let drives = |ids: &[u32]| ids.iter().copied().map(DriveId).collect::<BTreeSet<_>>();

@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_is_not_there_is_told_by_what_would_hold_it_and_not_made() {
+    fn a_missing_directory_is_described_by_its_ancestor_and_not_created() {
         let dir = tempfile::tempdir().unwrap();
         let there = gather(dir.path());
         assert_eq!(there.directory, Directory::There);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_in_the_way_is_trouble() {
+    fn a_file_in_the_way_is_an_error() {
         let file = tempfile::NamedTempFile::new().unwrap();
         for path in [file.path().to_owned(), file.path().join("below")] {
             let Directory::Unusable(trouble) = gather(&path).directory else { panic!("{path:?}") };

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_told_once_in_a_while() {
+    fn a_refusal_is_reported_once_per_interval() {
         let clock = Arc::new(Hand::default());
         let refusals = Refusals::new(Arc::clone(&clock) as Arc<dyn Clock>);
         let due = |who: &str, why| refusals.is_due(who.to_owned(), why);

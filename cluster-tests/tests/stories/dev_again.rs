@@ -30,7 +30,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     other_flags_are_refused(story, &mut random).await.context("one node")?;
     several_nodes_move(story, &mut random).await.context("three nodes")?;
     for moment in MOMENTS {
-        an_interrupted_start_is_made_good(story, &mut random, moment).await.context(moment)?;
+        an_interrupted_start_is_completed(story, &mut random, moment).await.context(moment)?;
     }
     Ok(())
 }
@@ -73,7 +73,7 @@ async fn several_nodes_move(story: &Story, random: &mut Random) -> Result<()> {
     running.stop(Signal::Term).await
 }
 
-async fn an_interrupted_start_is_made_good(story: &Story, random: &mut Random, moment: &str) -> Result<()> {
+async fn an_interrupted_start_is_completed(story: &Story, random: &mut Random, moment: &str) -> Result<()> {
     let (data, side) = (story.dir().join("killed"), story.dir().join("side-killed"));
     let dev = Dev::prepare(data.clone(), &side, 3, &[])?;
     let mut process = dev.spawn()?;

@@ -72,7 +72,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     let running = dev.start().await?;
     check(&running.client()?, &contents).await.context("with the new key alone")?;
     running.stop(Signal::Term).await?;
-    the_keys_lie_encrypted(&dev, &keys, &contents).await?;
+    the_keys_are_encrypted(&dev, &keys, &contents).await?;
 
     let audit = data.join("node-1/data/audit.log");
     let text = fs::read_to_string(&audit)?;
@@ -84,7 +84,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     Ok(())
 }
 
-async fn the_keys_lie_encrypted(dev: &Dev, keys: &Path, contents: &[Content]) -> Result<()> {
+async fn the_keys_are_encrypted(dev: &Dev, keys: &Path, contents: &[Content]) -> Result<()> {
     let key = ["key".as_ref(), "seal".as_ref(), keys.as_os_str()];
     ensure!(cli::run_typing(key, PASSPHRASE).await?.status.success(), "the keys are not encrypted");
     let running = dev.start().await?;

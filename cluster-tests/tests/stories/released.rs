@@ -66,16 +66,16 @@ async fn opens(story: &Story, path: &Path, data: &Path, random: &mut Random) -> 
     let side = story.dir().join("released");
     if let Some(level) = manifest.feature_level {
         let servers = Servers::start(data, manifest.nodes).await?;
-        goes_on(&servers.opened, &mut manifest, random).await?;
+        use_store(&servers.opened, &mut manifest, random).await?;
         manifest.check(&servers.opened).await.context("before finalize")?;
         finalize(&servers.opened, level).await?;
-        goes_on(&servers.opened, &mut manifest, random).await.context("after finalize")?;
+        use_store(&servers.opened, &mut manifest, random).await.context("after finalize")?;
         servers.kill().await?;
     } else {
         // `dev` finalizes when it starts.
         let running = Dev::found(data.to_owned(), &side)?.start().await?;
         ensure!(running.nodes() == manifest.nodes, "{} nodes were started", running.nodes());
-        goes_on(&Opened::of_dev(&running)?, &mut manifest, random).await?;
+        use_store(&Opened::of_dev(&running)?, &mut manifest, random).await?;
         running.kill().await?;
     }
 
@@ -86,7 +86,7 @@ async fn opens(story: &Story, path: &Path, data: &Path, random: &mut Random) -> 
     running.stop(Signal::Term).await
 }
 
-async fn goes_on(store: &Opened, manifest: &mut Manifest, random: &mut Random) -> Result<()> {
+async fn use_store(store: &Opened, manifest: &mut Manifest, random: &mut Random) -> Result<()> {
     manifest.check(store).await.context("before it was written to")?;
     if std::mem::take(&mut manifest.becomes_whole) {
         whole(store, manifest).await?;

@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_md5_is_told_apart_from_a_wrong_checksum() {
+    fn a_wrong_md5_is_distinguished_from_a_wrong_checksum() {
         let md5 = |bytes: &[u8]| {
             let mut hasher = ashlar_hashing::EtagHasher::new();
             hasher.update(bytes);

@@ -87,7 +87,7 @@ async fn shards_that_do_not_say_whose_they_are_are_found_by_their_number() {
 }
 
 #[tokio::test]
-async fn a_shard_is_unnamed_once_nothing_can_come_to_name_it() {
+async fn a_shard_is_an_orphan_once_nothing_can_come_to_reference_it() {
     let world = world();
     world.put("key", &world.bytes(20_000)).await.unwrap();
     let (drive, shard) = world.drives.shards()[0];

@@ -137,7 +137,7 @@ async fn a_put_without_a_checksum_keeps_crc64nvme_of_the_whole() {
 }
 
 #[tokio::test]
-async fn versions_and_delete_markers_are_told_apart() {
+async fn versions_and_delete_markers_are_distinguished() {
     let world = world();
     world.set_versioning(Versioning::Enabled);
     let (old, new) = (world.bytes(30_000), world.bytes(20_000));

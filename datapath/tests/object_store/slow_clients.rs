@@ -158,7 +158,7 @@ async fn a_slow_client_reads_from_a_drive_that_fast_ones_avoid() {
 }
 
 #[tokio::test]
-async fn a_read_goes_on_at_the_right_byte_wherever_its_client_pauses() {
+async fn a_read_resumes_at_the_right_byte_wherever_its_client_pauses() {
     // Entries on drives and in the metadata, chunks that end in a short row, and a drive that is down.
     let world = world_with(1024, 2);
     let mut whole = Vec::new();

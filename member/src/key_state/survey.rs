@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_erased_only_if_every_node_has_left_it_for_good() {
+    fn a_key_is_erased_only_if_every_node_has_left_it_permanently() {
         let erasure = Erasure { keys: [key(OLD)].into(), successor: key(NEW) };
         for done in
             [node(&[NEW, OLD], Ok(&[NEW, OLD])), node(&[NEW, OLD], Ok(&[NEW])), node(&[NEW], Ok(&[NEW]))]

@@ -517,7 +517,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_that_a_learner_knows_is_not_begun_anew() {
+    fn a_group_that_a_learner_knows_is_not_reinitialized() {
         let [old, new, other] =
             [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), incarnation: Incarnation(1) });
         let group = Group { voters: vec![new], learners: vec![old] };

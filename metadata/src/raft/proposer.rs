@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_for_a_replica_that_stops_is_told() {
+    async fn waiters_are_notified_when_a_replica_stops() {
         let (answers, waiting): (Vec<_>, Vec<_>) = (0..4).map(|_| oneshot::channel()).unzip();
         // As openraft ends them: one error, then nothing, and no question after that.
         let results =

@@ -246,7 +246,7 @@ async fn a_range_that_its_target_has_forgotten_is_reported_and_not_taken_for_emp
 }
 
 #[tokio::test]
-async fn a_standstill_pauses_slices_and_notices_a_first_split() {
+async fn a_slice_pause_stops_slices_and_notices_a_first_split() {
     let client = filled().await;
     let still = client.router.stand_still(GROUPS.into(), DEADLINE).await.unwrap();
     client.plan("b", None, GROUPS[1]).await.unwrap();
@@ -274,7 +274,7 @@ fn planted_bugs_are_caught() {
         (concurrent_writers_get_exactly_the_quota, WholeQuotaEverywhere),
         (a_recovered_source_serves_nothing_until_the_newer_owner_is_known, RecoveredShareServes),
         (a_recovered_source_serves_nothing_until_the_newer_owner_is_known, OlderClaimWins),
-        (a_standstill_pauses_slices_and_notices_a_first_split, MovesUnnoticed),
+        (a_slice_pause_stops_slices_and_notices_a_first_split, MovesUnnoticed),
     ];
     for (test, bug) in table {
         plant(Some(bug));

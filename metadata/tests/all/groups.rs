@@ -357,7 +357,7 @@ fn copy_dir(from: &std::path::Path, to: &std::path::Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_that_lost_its_files_neither_votes_again_nor_begins_its_group_anew() {
+async fn a_voter_that_lost_its_files_neither_votes_again_nor_reinitializes_its_group() {
     let mut cluster = Cluster::of_three(usual).await;
     let client = Arc::clone(&cluster.member(1).client);
     make_bucket(&client).await;

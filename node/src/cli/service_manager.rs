@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn a_manager_hears_of_each_step_and_that_the_node_lives() {
+    async fn a_manager_is_notified_of_each_step_and_that_the_node_is_alive() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify");
         let socket = UnixDatagram::bind(&path).unwrap();

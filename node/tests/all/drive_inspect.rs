@@ -132,7 +132,7 @@ fn only_file(dir: &Path) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sound_drive_is_told_with_all_it_holds() {
+async fn a_healthy_drive_is_reported_with_all_it_holds() {
     let _turn = TURN.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let store = filled(dir.path()).await;
@@ -242,7 +242,7 @@ async fn a_flipped_byte_of_a_shard_is_found_by_verifying() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_in_the_middle_of_the_log_is_told_without_reading_shards() {
+async fn damage_in_the_middle_of_the_log_is_reported_without_reading_shards() {
     let _turn = TURN.lock().await;
     let (dir, crashed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let store = filled(dir.path()).await;
@@ -356,7 +356,7 @@ async fn a_checkpoint_that_does_not_verify_is_damage_that_costs_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_opened_is_told_apart_from_damage() {
+async fn a_failure_to_open_is_distinguished_from_damage() {
     let _turn = TURN.lock().await;
     let dir = tempfile::tempdir().unwrap();
     let store = filled(dir.path()).await;

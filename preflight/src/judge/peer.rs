@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_answer_is_told_what_to_type_there() {
+    fn a_silent_peer_is_reported_with_the_command_to_run_there() {
         for answer in [Answer::Refused, Answer::Silent, Answer::Stranger] {
             let [finding] = &findings(answer)[..] else { panic!("one finding") };
             assert!(finding.todo.contains("run on n2: ashlar preflight --listen 0.0.0.0"), "{finding:?}");

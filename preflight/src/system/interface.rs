@@ -120,7 +120,7 @@ fd000000000000000000000000000000 40 00000000000000000000000000000000 00 00000000
     }
 
     #[test]
-    fn an_interface_tells_what_its_driver_knows() {
+    fn an_interface_reports_what_its_driver_knows() {
         let machine = Machine::with(&[
             ("sys/class/net/eth0/mtu", "9000"),
             ("sys/class/net/eth0/speed", "25000"),

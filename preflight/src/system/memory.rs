@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_does_not_tell_has_no_known_memory() {
+    fn memory_is_unknown_if_the_machine_does_not_report_it() {
         assert_eq!(Machine::with(&[]).system().memory(), Memory::default());
         assert_eq!(Memory::default().usable_bytes(), None);
     }

@@ -266,7 +266,7 @@ async fn plain_callers_of_a_secured_node_and_secured_callers_of_a_plain_one_fail
 }
 
 #[tokio::test]
-async fn an_incompatible_version_is_refused_and_told() {
+async fn an_incompatible_version_is_refused_and_reported() {
     let env = Env::real();
     let (log, _guard) = Log::begin();
     let (_, server, peers) = pair(&env).await;

@@ -147,7 +147,7 @@ async fn messages_up_to_the_limit_pass_and_longer_ones_fail_alone() {
 }
 
 #[tokio::test]
-async fn what_was_surely_not_carried_out_is_told_apart() {
+async fn calls_that_certainly_did_not_run_are_distinguished() {
     let env = Env::real();
     let (_, routes, mut told) = handler();
     let server = start(&env, routes, server()).await;

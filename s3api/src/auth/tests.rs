@@ -270,7 +270,7 @@ fn a_date_header_replaces_a_missing_amz_date() {
 }
 
 #[test]
-fn what_is_not_version_4_is_told_why() {
+fn other_signature_versions_are_refused_with_a_reason() {
     let plain =
         || Request::get("http://h/k").header("host", "h").header(NO_BODY.0, NO_BODY.1).header(DATE.0, DATE.1);
     for (authorization, code) in [
@@ -466,7 +466,7 @@ fn regions_can_be_limited_to_one_and_its_aliases() {
 }
 
 #[test]
-fn unknown_keys_and_wrong_secrets_are_told_apart_and_tell_no_secret() {
+fn unknown_keys_and_wrong_secrets_are_distinguished_and_reveal_no_secret() {
     let sign = |id: &str, secret: &str| {
         let mut request = Request::get("http://h/k").body(()).unwrap();
         SigV4Signer::new(id, secret, "r")

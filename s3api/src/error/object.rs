@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn the_inside_of_the_cluster_is_not_told() {
+    fn cluster_internals_are_not_revealed() {
         for error in [
             ObjectError::SlowDown("canary"),
             ObjectError::Unavailable("canary"),

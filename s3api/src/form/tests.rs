@@ -233,7 +233,7 @@ fn limits_at_and_past_their_ends() {
 }
 
 #[test]
-fn what_is_not_an_upload_is_told_why() {
+fn a_form_that_is_not_an_upload_is_refused_with_a_reason() {
     let code = |sent: &[u8]| read(vec![Bytes::copy_from_slice(sent)]).map(|_| ()).map_err(|error| error.code);
     let field = "--b-b\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\n1\r\n";
     assert_eq!(code(format!("{field}--b-b--").as_bytes()), Err(ErrorCode::InvalidArgument));

@@ -35,7 +35,7 @@ fn bucket(effect: &str, action: &str, condition: &str) -> String {
 }
 
 #[test]
-fn each_thing_that_changed_is_told_with_a_request() {
+fn each_change_is_reported_with_a_request() {
     let prefix = r#"{"StringLike":{"s3:prefix":"2026/*"}}"#;
     let tagged = r#"{"StringEquals":{"s3:ExistingObjectTag/class":"open"}}"#;
     let with_tag = r#"{"StringEquals":{"s3:RequestObjectTag/class":"open"}}"#;
@@ -118,7 +118,7 @@ fn each_thing_that_changed_is_told_with_a_request() {
 }
 
 #[test]
-fn ordinary_policies_go_on_as_they_are() {
+fn ordinary_policies_keep_their_meaning() {
     let readers = r#"{"Version": "2012-10-17", "Statement": [
         {"Effect": "Allow", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::photos",
          "Condition": {"StringLike": {"s3:prefix": "2026/*"}}},
@@ -154,7 +154,7 @@ fn policies_of_one_user_are_looked_at_together() {
 }
 
 #[test]
-fn what_would_be_refused_today_is_told_by_statement() {
+fn what_would_be_refused_today_is_reported_by_statement() {
     let policy = r#"{"Version":"2012-10-17","Statement":[
         {"Sid":"Fine","Effect":"Allow","Action":"s3:GetObject","Resource":"*"},
         {"Sid":"Misspelt","Effect":"Deny","Action":"s3:GetObject","Resource":"*",

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pair_tells_when_it_expires_and_keeps_its_key_to_itself() {
+    fn a_pair_reports_its_expiry_and_hides_its_key() {
         let (chain, key) = pair();
         let certificate = read(&chain, &key).unwrap();
         let expected = date_time_ymd(2031, 2, 3).unix_timestamp();

@@ -111,7 +111,7 @@ fn lifecycle_rules_in_all_their_forms() {
 }
 
 #[test]
-fn the_first_expiration_is_told_at_the_next_midnight() {
+fn the_first_expiration_is_rounded_to_the_next_midnight() {
     let rule = |id: &str, prefix: &str, days: u32| {
         format!(
             "<Rule><ID>{id}</ID><Prefix>{prefix}</Prefix><Status>Enabled</Status>\

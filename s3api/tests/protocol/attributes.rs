@@ -10,7 +10,7 @@ async fn attributes(client: &Client, key: &str, names: &str) -> Reply {
 }
 
 #[tokio::test]
-async fn only_what_was_asked_for_is_told() {
+async fn only_requested_attributes_are_returned() {
     let client = Client::with_bucket().await;
     client.put("/bucket/key").header("x-amz-storage-class", "STANDARD_IA").body("hello").ok().await;
     for (names, told) in [
@@ -35,7 +35,7 @@ async fn only_what_was_asked_for_is_told() {
 }
 
 #[tokio::test]
-async fn parts_are_told_with_sizes_and_checksums_in_pages() {
+async fn parts_are_listed_with_sizes_and_checksums_in_pages() {
     let client = Client::with_bucket().await;
     let upload = create_with(&client, "key", &[("x-amz-checksum-algorithm", "CRC32")]).await;
     let one = part(&client, "key", &upload, 1, vec![b'a'; PART_LEN]).await;

@@ -24,7 +24,7 @@ async fn get(client: &Client, uri: &str) -> (u16, String) {
 }
 
 #[tokio::test]
-async fn health_is_told_to_strangers_with_its_reason() {
+async fn health_is_reported_to_anonymous_clients_with_its_reason() {
     let client = Client::new();
     for prefix in ["/-", "", "/minio"] {
         for (question, status) in [("live", 200), ("ready", 200), ("cluster", 200)] {

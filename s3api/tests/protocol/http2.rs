@@ -102,7 +102,7 @@ async fn a_refused_upload_ends_only_its_own_stream() {
 }
 
 #[tokio::test]
-async fn a_response_that_is_not_taken_is_given_up_and_others_go_on() {
+async fn an_unread_response_is_abandoned_and_others_continue() {
     let (server, mut sender) = serve().await;
     server.client.put("/bucket/key").body(vec![b'x'; 1 << 20]).ok().await;
     let stuck = sender.send_request(request(server.client.get("/bucket/key"))).await.unwrap();

@@ -315,7 +315,7 @@ async fn strangers_get_the_same_refusal_whether_or_not_a_key_exists() {
 
 /// Another user is allowed one action at a time.
 #[tokio::test]
-async fn each_row_lets_in_who_may_do_its_action_and_nobody_else() {
+async fn each_row_authorizes_only_those_who_may_do_its_action() {
     let judged = rows().filter(|row| row.level != Level::Service);
     // The first is asked of no bucket, the second of each key in its list.
     let judged = judged.filter(|row| !matches!(row.name, "CreateBucket" | "DeleteObjects"));

@@ -153,7 +153,7 @@ async fn a_copy_has_neither_class_nor_redirect_of_its_source_and_is_named_in_a_s
 }
 
 #[tokio::test]
-async fn listings_say_where_to_go_on_as_s3_does() {
+async fn listings_say_where_to_continue_as_s3_does() {
     let client = Client::with_bucket().await;
     for key in ["a", "b", "c"] {
         client.put_object(&format!("/bucket/{key}"), "x").await;
@@ -177,7 +177,7 @@ async fn listings_say_where_to_go_on_as_s3_does() {
 }
 
 #[tokio::test]
-async fn a_bucket_without_tags_has_no_set_and_tells_its_region_to_all() {
+async fn a_bucket_without_tags_has_no_set_and_reports_its_region_to_all() {
     let client = Client::with_bucket().await;
     for empty in ["<Tagging/>", "<Tagging><TagSet/></Tagging>"] {
         client.put("/bucket?tagging").body(empty).ok().await;
@@ -236,7 +236,7 @@ async fn a_bucket_has_no_configurations_that_can_be_many() {
 
 /// Terraform asks there first.
 #[tokio::test]
-async fn the_tags_of_a_bucket_are_told_at_the_address_of_s3_control() {
+async fn the_tags_of_a_bucket_are_served_at_the_address_of_s3_control() {
     let client = Client::with_bucket().await;
     let address = "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Abucket";
     let ask = |method| client.ask(method, address).header("x-amz-account-id", "main");
@@ -296,7 +296,7 @@ async fn s3_control_adds_and_removes_single_tags() {
 }
 
 #[tokio::test]
-async fn what_the_owner_may_is_told_first() {
+async fn the_grant_of_the_owner_is_listed_first() {
     let client = Client::with_bucket().await;
     client.delete("/bucket?ownershipControls").ok().await;
     client.put("/bucket?acl").header("x-amz-acl", "public-read").ok().await;

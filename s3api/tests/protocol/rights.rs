@@ -313,7 +313,7 @@ async fn an_etag_is_compared_for_those_who_may_read_the_object() {
 }
 
 #[tokio::test]
-async fn how_many_tags_there_are_is_told_to_those_who_may_read_them() {
+async fn the_tag_count_is_shown_to_those_who_may_read_tags() {
     let client = world().await;
     for (action, count) in [("GetObject", ""), ("GetObject*", "1")] {
         let allow = statement("Allow", action, "source");

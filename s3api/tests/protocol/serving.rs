@@ -139,7 +139,7 @@ async fn one_connection_serves_many_requests() {
 }
 
 #[tokio::test]
-async fn a_head_tells_the_length_without_a_body() {
+async fn a_head_reports_the_length_without_a_body() {
     let server = serve(ConnectionLimits::default()).await;
     server.client.put_object("/bucket/key", "hello").await;
     let mut stream = server.connect().await;

@@ -254,7 +254,7 @@ async fn tags_of_objects_come_in_headers_and_documents() {
 }
 
 #[tokio::test]
-async fn objects_tell_when_a_rule_will_expire_them() {
+async fn objects_report_when_a_rule_will_expire_them() {
     let client = Client::with_bucket().await;
     let kept = client.put("/bucket?lifecycle").body(LIFECYCLE).ok().await;
     let told = client.get("/bucket?lifecycle").ok().await;

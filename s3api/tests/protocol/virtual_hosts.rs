@@ -76,7 +76,7 @@ async fn objects_are_put_read_and_listed_by_the_host_of_their_bucket() {
 }
 
 #[tokio::test]
-async fn an_upload_is_told_its_place_in_the_style_of_the_client() {
+async fn the_location_of_an_upload_uses_the_addressing_style_of_the_client() {
     let client = client();
     assert!(send(&client, Version::Four, "PUT", "http://s3.test/bucket", "").await.status.is_success());
     for place in ["http://bucket.s3.test:9000/a%20b", "http://s3.test/bucket/a%20b"] {

@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_that_is_found_at_the_beginning_counts_like_one_that_was_told() {
+    fn a_vote_found_at_startup_counts_like_one_that_was_reported() {
         let history = [
             (1, Observed::Voted { ballot: ballot(1, 1) }),
             (2, Observed::Leads { ballot: ballot(2, 2), last: None }),
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_lost_its_files_may_not_go_on() {
+    fn a_replica_that_lost_its_files_may_not_continue() {
         let mut group = Group::default();
         group.observe(1, &Observed::Voted { ballot: ballot(1, 1) }).unwrap();
         group.lost(1);

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_order_explains_is_told() {
+    fn a_history_that_no_order_explains_is_reported() {
         use Access::{Read, Write};
         let histories = [
             (vec![call(Read(Some(1)), 1, 2)], NoOrder::NeverWritten(1)),

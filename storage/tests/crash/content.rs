@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn rounds_cover_what_the_lanes_tell_apart() {
+    fn rounds_cover_what_the_lanes_distinguish() {
         let len = |class| units(Round::new(3, class)).iter().map(|unit| unit.bytes.len()).sum::<usize>();
         assert_eq!((len(Class::NoUnits), len(Class::Limit), len(Class::OverLimit)), (0, 8192, 8193));
         assert!(len(Class::Huge) > 65_536 && units(Round::new(3, Class::Huge)).len() == 5);

@@ -14,7 +14,7 @@ fn a_failed_call_loses_nothing_and_a_failed_flush_ends_acknowledgements() {
 }
 
 #[test]
-fn a_device_that_lies_costs_a_shard_and_never_shows_wrong_bytes() {
+fn a_misbehaving_device_costs_a_shard_and_never_shows_wrong_bytes() {
     report(silent::silent_faults(&Limits::default()));
 }
 

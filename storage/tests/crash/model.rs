@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_allowed_is_told() {
+    fn violations_are_reported() {
         let found = Found::from([(1, Round(5))]);
         assert!(Model::default().check(&found).is_err());
         assert!(Model::holding(&found).check(&found).is_ok());

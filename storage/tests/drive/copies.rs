@@ -6,7 +6,7 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_that_was_written_anew_is_not_deleted_in_place_of_the_old_one() {
+async fn a_rewritten_copy_is_not_deleted_in_place_of_the_old_one() {
     let drive = SimDrive::new(4 << 20);
     let store = drive.open().await;
     let (kept, gone) = (shard_id(1), shard_id(2));

@@ -183,7 +183,7 @@ fn of_version(superblock: &[u8], version: u32, len: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn drives_of_other_formats_are_told_and_left_alone() {
+async fn drives_of_other_formats_are_reported_and_left_alone() {
     let formatted = SimDrive::new(64 * K);
     let sound = formatted.file("superblock.a");
     for (version, len) in [(4, 4096), (4, 512), (u32::MAX, 8192), (1, 4096)] {
@@ -213,7 +213,7 @@ async fn drives_of_other_formats_are_told_and_left_alone() {
 }
 
 #[tokio::test]
-async fn a_directory_of_format_1_is_told_and_left_alone() {
+async fn a_directory_of_format_1_is_reported_and_left_alone() {
     let (root, disk) = (tempfile::tempdir().unwrap(), real_disk());
     fs::write(root.path().join("superblock"), [b'x'; 56]).unwrap();
     fs::create_dir_all(root.path().join("shards/07")).unwrap();

@@ -117,7 +117,7 @@ async fn opening_changes_nothing_and_can_be_repeated() {
 }
 
 #[tokio::test]
-async fn damage_in_the_last_batch_cannot_be_told_from_a_torn_tail_and_is_said_to_be_one() {
+async fn damage_in_the_last_batch_is_reported_as_a_torn_tail() {
     let drive = SimDrive::new(64 * K);
     let store = drive.open().await;
     for number in 0..3 {

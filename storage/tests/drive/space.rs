@@ -155,7 +155,7 @@ async fn compaction_of_a_full_drive_ends_with_its_space_returned() {
 }
 
 #[tokio::test]
-async fn deletes_go_on_when_nothing_else_does() {
+async fn deletes_succeed_when_nothing_else_does() {
     let drive = SimDrive::new(SEGMENT).with_capacity(24 * SEGMENT);
     let store = drive.open().await;
     let mut count = 0_u32;

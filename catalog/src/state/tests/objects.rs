@@ -125,7 +125,7 @@ fn conditions_are_evaluated_where_the_write_is_applied() {
 }
 
 #[test]
-fn a_batch_of_deletes_goes_on_after_a_refusal() {
+fn a_batch_of_deletes_continues_after_a_refusal() {
     let mut group = Group::new(Versioning::Unversioned);
     group.put("a");
     group.put("b");

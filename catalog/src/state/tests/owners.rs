@@ -233,7 +233,7 @@ impl Model {
 
 proptest! {
     #[test]
-    fn users_and_buckets_are_as_one_would_tell_it(steps in vec(step(), 1..60)) {
+    fn users_and_buckets_match_the_model(steps in vec(step(), 1..60)) {
         let (mut group, mut model) = (Group::empty(GroupId::SYSTEM), Model::default());
         for step in &steps {
             model.step(&mut group, step);

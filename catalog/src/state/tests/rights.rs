@@ -68,7 +68,7 @@ fn only_the_newest_pass_changes_a_standby() {
 }
 
 #[test]
-fn a_group_gives_its_policies_and_takes_the_default_rights_for_good() {
+fn a_group_gives_its_policies_and_permanently_removes_the_default_rights() {
     let mut group = with_ann();
     let attach =
         || RightsChange::SetGroupPolicy { group: "g".into(), policy: "readonly".into(), attached: true };

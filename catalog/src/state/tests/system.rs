@@ -68,7 +68,7 @@ fn a_map_is_replaced_only_by_the_one_made_from_it() {
 }
 
 #[test]
-fn a_map_that_makes_most_voters_of_a_group_begin_anew_is_refused() {
+fn a_map_that_resets_most_voters_of_a_group_is_refused() {
     let mut group = formed();
     let id = GroupId(1);
     let mut epoch = 1;

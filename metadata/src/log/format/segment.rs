@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn another_format_is_told_from_damage() {
+    fn another_format_is_distinguished_from_damage() {
         let mut block = SegmentHead { salt: Salt(7), id: SegmentId(9) }.encode();
         block[8] = 3;
         assert_eq!(SegmentHead::decode(&block), Header::Damaged);

@@ -56,7 +56,7 @@ async fn all(mut sending: Sending) -> Vec<Vec<u8>> {
 }
 
 #[tokio::test]
-async fn the_tables_are_let_go_before_anything_is_taken() {
+async fn the_tables_are_released_before_anything_is_taken() {
     let tables = Tables::make();
     let expected = tables.pieces();
     assert!(expected.len() > 2 * HELD_PIECES + 4);

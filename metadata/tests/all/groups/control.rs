@@ -119,7 +119,7 @@ async fn a_node_that_lost_all_its_metadata_never_votes_as_who_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_map_whose_voters_never_ran_does_not_begin_a_group_anew() {
+async fn a_map_whose_voters_never_ran_does_not_reinitialize_a_group() {
     let mut cluster = Cluster::of_three(usual).await;
     let client = Arc::clone(&cluster.member(1).client);
     make_bucket(&client).await;

@@ -119,7 +119,7 @@ async fn replicas_are_still_compared_after_a_high_mark() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_differs_gives_way_and_takes_the_tables_of_the_majority() {
+async fn a_leader_that_differs_steps_down_and_takes_the_tables_of_the_majority() {
     let (cluster, values) = counted_cluster(compared).await;
     let leader = cluster.leader(GROUP).await;
     change(&cluster, leader, &counters(), Table::Counters, values[0].clone());

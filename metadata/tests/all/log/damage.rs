@@ -197,7 +197,7 @@ fn is_padding(image: &ashlar_runtime::disk::sim::DiskImage, batch: &Batch, at: u
 }
 
 #[test]
-fn damage_is_told_by_those_it_hits_and_by_nobody_else() {
+fn damage_is_reported_only_by_the_groups_it_affects() {
     let mut sums = (0, 0, 0);
     for seed in 0..60 {
         match run(seed) {

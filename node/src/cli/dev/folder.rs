@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_tells_of_nodes_that_are_missing() {
+    fn a_record_reveals_missing_nodes() {
         let dir = tempfile::tempdir().unwrap();
         for number in 1..=3 {
             join(dir.path(), number, 2);

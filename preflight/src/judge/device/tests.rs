@@ -35,7 +35,7 @@ fn a_good_device_is_ok_throughout() {
 }
 
 #[test]
-fn a_volatile_cache_that_is_flushed_in_no_time_looks_like_a_lie() {
+fn an_instant_flush_of_a_volatile_cache_is_suspicious() {
     assert_eq!(flushing(99_999, |_| {}).0, State::Warning);
     assert_eq!(flushing(100_000, |_| {}).0, State::Ok);
     assert_eq!(flushing(9_000, |disk| disk.kernel_cache = Some(Cache::WriteThrough)).0, State::Ok);
@@ -71,7 +71,7 @@ fn a_cache_below_a_volume_counts_and_not_what_the_volume_says() {
 }
 
 #[test]
-fn slow_flushes_are_told_and_fail_where_groups_vote() {
+fn slow_flushes_are_reported_and_fail_where_groups_vote() {
     // The 99th percentile is twice the median.
     assert_eq!(flushing(49_999_999, |_| {}).0, State::Ok);
     assert_eq!(flushing(300_000_000, |_| {}).0, State::Warning);
@@ -89,7 +89,7 @@ fn slow_flushes_are_told_and_fail_where_groups_vote() {
 }
 
 #[test]
-fn a_kernel_that_was_told_of_no_cache_sends_no_flushes() {
+fn a_kernel_that_knows_of_no_cache_sends_no_flushes() {
     let told = |disk: &mut Device| {
         (disk.kernel_cache, disk.device_cache) = (Some(Cache::WriteThrough), Some(Cache::WriteBack));
     };
@@ -134,7 +134,7 @@ fn sectors_have_to_fit_blocks() {
 }
 
 #[test]
-fn drives_on_one_disk_are_told_once_for_each_that_is_too_many() {
+fn each_extra_drive_on_one_disk_is_reported_once() {
     let drive = |path: &str, disk: &str, number: &str| {
         let mut place = good();
         place.path = path.into();

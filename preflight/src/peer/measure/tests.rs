@@ -65,7 +65,7 @@ async fn a_peer_that_listens_is_measured() {
 }
 
 #[tokio::test]
-async fn full_packets_that_vanish_are_told_from_a_peer_that_is_away() {
+async fn lost_full_packets_are_distinguished_from_an_absent_peer() {
     let (listener, address) = listener().await;
     let peer = async {
         let (mut connection, _) = listener.accept().await.unwrap();
@@ -91,7 +91,7 @@ async fn full_packets_that_vanish_are_told_from_a_peer_that_is_away() {
 }
 
 #[tokio::test]
-async fn other_programs_and_closed_ports_are_told_apart() {
+async fn other_programs_and_closed_ports_are_distinguished() {
     let (system, asking) = (Machine::with(&[]).system(), Env::real());
     let (listener, address) = listener().await;
     let other_program = async {

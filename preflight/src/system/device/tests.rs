@@ -38,7 +38,7 @@ fn hard_disk(machine: &Machine, name: &str, partition: &str) {
 }
 
 #[test]
-fn a_partition_is_told_with_its_disk() {
+fn a_partition_is_reported_with_its_disk() {
     let machine = Machine::with(&[]);
     hard_disk(&machine, "sda", "8:1");
     let device = machine.system().device_of(&mount("8:1", "/dev/root")).unwrap();
@@ -60,7 +60,7 @@ fn a_partition_is_told_with_its_disk() {
 }
 
 #[test]
-fn what_a_volume_on_a_raid_lies_on_is_found() {
+fn the_disks_under_a_volume_on_a_raid_are_found() {
     let machine = Machine::with(&[
         ("sys/devices/virtual/block/dm-3/dm/name", "vg-data"),
         ("sys/devices/virtual/block/dm-3/queue/write_cache", "write back"),
@@ -86,7 +86,7 @@ fn what_a_volume_on_a_raid_lies_on_is_found() {
 }
 
 #[test]
-fn a_device_that_tells_little_is_known_by_its_name() {
+fn a_device_that_reports_little_is_known_by_its_name() {
     let machine = Machine::with(&[
         ("sys/devices/pci0000:00/0000:00:02.0/virtio1/block/vda/queue/write_cache", "write back"),
         ("sys/devices/pci0000:00/0000:00:02.0/virtio1/block/vda/cache_type", "write back"),

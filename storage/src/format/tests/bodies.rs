@@ -98,7 +98,7 @@ fn bytes_behind_the_metadata_are_refused() {
 }
 
 #[test]
-fn extents_that_no_payload_lies_in_are_refused() {
+fn extents_that_hold_no_payload_are_refused() {
     let (header, sound, _) = parts(&large(shard(1), 2, 5));
     let refused = |change: &dyn Fn(&mut Vec<Extent>)| {
         let mut body = sound.clone();

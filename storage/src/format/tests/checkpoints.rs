@@ -144,7 +144,7 @@ fn every_truncation_of_a_checkpoint_is_noticed() {
 }
 
 #[test]
-fn another_version_is_told_from_damage() {
+fn another_version_is_distinguished_from_damage() {
     assert_eq!(decode_checkpoint(&with(8, &[3])), Err(DecodeError::Newer(3)));
     assert_eq!(decode_checkpoint(&with(8, &[1])), Err(DecodeError::Older(1)));
 }

@@ -137,7 +137,7 @@ fn every_truncation_of_a_header_is_noticed() {
 }
 
 #[test]
-fn other_versions_are_told_from_damage() {
+fn other_versions_are_distinguished_from_damage() {
     let mut later = SUPERBLOCK.encode()[..80].to_vec();
     later[8] = 4;
     later.extend([9; 5000]);
