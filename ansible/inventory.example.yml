@@ -6,7 +6,7 @@ ashlar:
     n2.example.net: {ansible_host: 10.0.0.12, ashlar_rack: r2, ashlar_metadata_device: /dev/disk/by-id/nvme-EXAMPLE_2}
     n3.example.net: {ansible_host: 10.0.0.13, ashlar_rack: r3, ashlar_metadata_device: /dev/disk/by-id/nvme-EXAMPLE_3}
   vars:
-    ashlar_package: /home/me/ashlar_0.1.0.20270104093000.g1a2b3c4d5e6f_amd64.deb
+    ashlar_package: /home/me/ashlar_1.0.0.20270104093000.g1a2b3c4d5e6f_amd64.deb
     ashlar_zone: hall-a
 
     # Every blank disk that matches is formatted. `site.yml --check` lists them.

@@ -1,7 +1,7 @@
 """The package version of a binary, which sorts after the versions of all earlier builds in dpkg and in rpm.
 
-    0.1.0.20261225205405.ge9e1db31758d    a build of a commit: the release number, the commit's time in UTC, the commit
-    0.1.0.20261226093000.local            any other build, with the time when the binary was written
+    1.0.0.20261225205405.ge9e1db31758d    a build of a commit: the release number, the commit's time in UTC, the commit
+    1.0.0.20261226093000.local            any other build, with the time when the binary was written
 
 The separator is a dot, because a plus is not allowed in the tag of an image and means a space in some URLs.
 """
@@ -48,7 +48,7 @@ def of(build: Build, binary: Path, repository: Path) -> str:
 
 
 def ordered(version: str) -> str:
-    """For dpkg and rpm, where a pre-release sorts before its release only with a tilde: 0.2.0~rc1."""
+    """For dpkg and rpm, where a pre-release sorts before its release only with a tilde: 1.1.0~rc1."""
     return version.replace("-", "~")
 
 

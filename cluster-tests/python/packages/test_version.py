@@ -37,9 +37,11 @@ def history(version_of):
         version_of(Build("0.1.0", feature_level=5), written=RELEASED + 3),
         version_of(Build("0.1.0", feature_level=5), written=RELEASED + 4),
         version_of(Build("0.1.0", "000000000000", RELEASED + 10 * 365 * 86400, 5)),
-        version_of(Build("0.1.1", "000000000000", RELEASED, 5)),
-        version_of(Build("0.2.0-rc1", "000000000000", RELEASED + 9, 6)),
-        version_of(Build("0.2.0", "000000000000", RELEASED, 6)),
+        version_of(Build("1.0.0-rc1", "000000000000", RELEASED + 9, 6)),
+        version_of(Build("1.0.0", "000000000000", RELEASED, 6)),
+        version_of(Build("1.0.0", feature_level=6), written=RELEASED + 1),
+        version_of(Build("1.0.1", "000000000000", RELEASED, 6)),
+        version_of(Build("1.10.0", "000000000000", RELEASED, 6)),
     ]
     assert versions[0] == "0.1.0"
     return itertools.combinations(versions, 2)
