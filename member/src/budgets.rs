@@ -36,7 +36,7 @@ pub struct Budgets {
 }
 
 impl Budgets {
-    /// Divides what is left after the base. `docs/operations/memory.md` lists the shares.
+    /// Divides what is left after the base. `docs/operations/sizing.md` lists the shares.
     pub fn of(memory_limit: u64) -> Self {
         let payload = payload_bytes(memory_limit);
         let wide = connections_bytes(memory_limit) / 3 / ConnectionLimits::WIDE_BYTES;
