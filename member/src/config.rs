@@ -106,9 +106,9 @@ pub struct DriveConfig {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct VaultConfig {
-    /// Default: no token is sent, for an agent that adds its own.
+    /// `credential:NAME` reads the token from systemd. Default: no token is sent, for an agent that adds its own.
     pub token_file: Option<PathBuf>,
-    /// Default: the certificates of the system.
+    /// Vault's CA or its own certificate, as PEM or DER. Default: the system's CA certificates.
     pub ca_file: Option<PathBuf>,
 }
 
@@ -123,35 +123,62 @@ pub enum ConfigError {
     Value { path: PathBuf, key: &'static str, problem: String },
 }
 
+/// The comments of these fields, and of the tables below them, are the text of `docs/reference/settings.md`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
+    /// Holds the node's identity, its metadata and its admin socket, `admin.sock`.
     data_dir: PathBuf,
+    /// The directories that store shards: at least one, and ideally one per device. Each is a table, or a plain path.
     #[serde(deserialize_with = "drives")]
     drives: Vec<FileDrive>,
+    /// The address for S3 clients.
     s3_listen: Listen,
+    /// The address for other nodes, with mutual TLS. See `docs/operations/tls.md`.
     rpc_listen: Listen,
+    /// The `HOST:PORT` that other nodes connect to. Required if `rpc_listen` is `0.0.0.0` or `[::]`. Default:
+    /// `rpc_listen`.
     rpc_advertise: Option<String>,
+    /// The `HOST:PORT` of other nodes, for when all addresses change at once. See `docs/operations/disaster.md`.
     #[serde(default)]
     rpc_peers: Vec<String>,
+    /// The URL that `ashlar status` and tools show. Default: `s3_listen`, with the host of `rpc_advertise` in place
+    /// of `0.0.0.0` or `[::]`.
     s3_advertise: Option<String>,
+    /// Serves `/metrics` and the health checks at `/health/...`, without authentication: keep it on an internal
+    /// network. See `docs/operations/metrics.md`. Default: off.
     metrics_listen: Option<Listen>,
+    /// Serves static websites. See `docs/operations/websites.md`. Default: off.
     website_listen: Option<Listen>,
+    /// The port of `website_listen`.
     #[serde(default)]
     website: website::FileWebsite,
+    /// Serves the web console. See `docs/operations/console.md`. Default: off.
     console_listen: Option<Listen>,
+    /// The port of `console_listen`.
     #[serde(default)]
     console: console::FileConsole,
+    /// The node's failure domains. See `docs/operations/racks.md`.
     #[serde(default)]
     labels: FileLabels,
+    /// The store keys for encryption at rest, the same on all nodes. See `docs/operations/encryption.md`. Default:
+    /// none, so only SSE-C is available.
     key_file: Option<PathBuf>,
+    /// Access to the Vault that `key_file` names. See `docs/operations/encryption.md`.
     #[serde(default)]
     vault: VaultConfig,
+    /// Connections to remotes, identity providers, event targets and Vault. See `docs/operations/configuration.md`.
     #[serde(default)]
     outbound: ashlar_outbound::Settings,
+    /// The limit for all buffers of the process, at least 256 MiB. Requests beyond it wait or are refused. See
+    /// `docs/operations/sizing.md`. Default: a quarter of the memory of the machine or cgroup.
     memory_limit: Option<Size>,
+    /// Overrides counts that the node derives from its processors (P), its open file limit (F) and `memory_limit`.
+    /// Every value is at least 1. Thread counts and `peer_connections` are at most 255. See
+    /// `docs/operations/sizing.md`.
     #[serde(default)]
     tuning: Tuning,
+    /// The port of `s3_listen`. See `docs/operations/s3-port.md`.
     #[serde(default)]
     s3: FileS3,
 }
@@ -159,7 +186,10 @@ struct File {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct FileDrive {
+    /// The drive's directory.
     path: PathBuf,
+    /// Keeps two directories on one disk from counting its space twice. Default: the device's size, divided among
+    /// this node's directories on it.
     capacity: Option<Size>,
 }
 
@@ -215,8 +245,10 @@ fn drives<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<FileDrive>, 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct FileLabels {
+    /// The name of the node's rack.
     #[serde(default)]
     rack: String,
+    /// The name of the node's zone.
     #[serde(default)]
     zone: String,
 }
@@ -224,19 +256,34 @@ struct FileLabels {
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct FileS3 {
+    /// Enables virtual-hosted style: with `"s3.example.com"`, `photos.s3.example.com` is the bucket `photos`. Needs a
+    /// wildcard in DNS and in the certificate. Path style keeps working. Default: path style only.
     domain: Option<String>,
+    /// The region reported to clients. Signatures may use any region. Default: `us-east-1`.
     region: Option<String>,
+    /// Signature Version 2 covers neither the body nor most headers. boto3 and AWS CLI 1 use it for presigned URLs
+    /// and forms. `false` refuses those too; `true` also accepts it in headers, for old clients. Default: presigned
+    /// URLs and forms only.
     sigv2: Option<bool>,
+    /// Accepts SSE-C keys over plain HTTP. See `docs/operations/encryption.md`.
     #[serde(default)]
     customer_keys_over_http: bool,
+    /// Issues temporary credentials to other machines over plain HTTP. See `docs/operations/logins.md`.
     #[serde(default)]
     sts_over_http: bool,
+    /// The addresses and networks of proxies that may name the client and its transport. See
+    /// `docs/operations/proxies.md`.
     #[serde(default)]
     trusted_proxies: Vec<String>,
+    /// How those proxies name the client. Default: `"x-forwarded-for"`.
     proxy_source: Option<ProxySource>,
+    /// The server certificate followed by its chain, as PEM. Needs `tls_key`. Default: plain HTTP.
     tls_cert: Option<PathBuf>,
+    /// The unencrypted private key, as PEM (PKCS #8, PKCS #1 or SEC1). Needs `tls_cert`.
     tls_key: Option<PathBuf>,
+    /// The file that gets one line per request, or `"-"` for standard output.
     access_log: Option<PathBuf>,
+    /// The format of those lines. Default: `"json"`.
     access_log_format: Option<FileFormat>,
 }
 

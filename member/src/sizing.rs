@@ -58,17 +58,33 @@ impl<const MAX: usize> TryFrom<i64> for Count<MAX> {
 #[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Tuning {
+    /// Replaces P in all rules. Default: those that the CPU affinity and the cgroup's quota allow.
     processors: Option<Count<65_535>>,
+    /// Threads that hash signed request bodies. Default: P/8, at least 1.
     sha256_threads: Option<Threads>,
+    /// Threads for MD5, and as many for other checksums and reconstruction. Default: P/4, at least 2.
     coding_threads: Option<Threads>,
+    /// Threads that apply Raft entries; as many for listings and backups, and for lookups that miss the cache.
+    /// Default: P/4, at least 2.
     metadata_threads: Option<Threads>,
+    /// Concurrent reads of each drive. Default: P, from 2 to 8; above 32 processors P/4, at most 32.
     drive_read_threads: Option<Threads>,
+    /// HTTP/2 connections to each other node for shard writes, and as many for reads. Default: P/8, from 2 to 8.
     peer_connections: Option<Threads>,
+    /// S3 connections. Default: what their share of memory allows, at most F/3.
     client_connections: Option<Large>,
+    /// Segment files that each drive keeps open. Default: F/4, divided by the number of drives or by 24 if there are
+    /// fewer; at least 4.
     drive_open_files: Option<Large>,
+    /// MiB for recent changes and cached pages of each drive's index. Default: its share of memory, divided in the
+    /// same way; at least 2.
     drive_index_mib: Option<Large>,
+    /// MiB for cached rows and blocks of all metadata tables. Default: their share of memory without the write
+    /// buffers.
     table_cache_mib: Option<Large>,
+    /// Table files that each metadata replica keeps open. Default: F/256, at least 16.
     table_open_files: Option<Large>,
+    /// Threads of each metadata replica that flush and compact. Default: P/16, from 1 to 4.
     table_threads: Option<Threads>,
 }
 

@@ -20,9 +20,12 @@ use std::{
 #[derive(Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// The URL of an HTTP proxy, which may have a password.
+    /// A proxy for HTTP and HTTPS, as `"http://USER:PASSWORD@HOST:PORT"`; the login is optional. LDAP, Kafka, NATS
+    /// and loopback are always direct.
     proxy: Option<String>,
+    /// The hosts that are reached directly.
     no_proxy: Hosts,
+    /// A server that asks for a certificate gets the first one for its host. Renewed files need no restart.
     client_certificates: Vec<ClientCertificate>,
 }
 
@@ -36,7 +39,9 @@ struct Hosts(Vec<String>);
 pub(crate) struct ClientCertificate {
     /// The servers that get it. One that takes certificates as an option would refuse a foreign one.
     hosts: Hosts,
+    /// The certificate, as PEM.
     certificate: PathBuf,
+    /// Its private key, as PEM.
     key: PathBuf,
 }
 

@@ -75,7 +75,10 @@ macro_rules! of_s3_port {
     };
 }
 
+/// `docs/reference/settings.md` shows each row's meaning, followed by the comment that begins with its key.
 const SETTINGS: &[Spec] = &[
+    // `read-grace`: Longer values hold space longer. At most `366d`; less than `1s` interrupts such downloads and
+    // needs `--force`. See `docs/operations/drives.md`.
     Spec {
         key: "read-grace",
         meaning: "how long the data of deleted and replaced objects is kept for downloads in progress",
@@ -85,6 +88,8 @@ const SETTINGS: &[Spec] = &[
             set: set_read_grace,
         },
     },
+    // `backup-grace`: A longer `archive-window` takes the place of the default. At most `366d`; less than `1h` needs
+    // `--force`. See `docs/operations/disaster.md`.
     Spec {
         key: BACKUP_GRACE,
         meaning: "how much older than the newest metadata backup another may be and still find objects \
@@ -92,18 +97,23 @@ const SETTINGS: &[Spec] = &[
         default: || show_duration(BACKUP_GRACE_DEFAULT),
         storage: Storage::AsText { check: check_backup_grace },
     },
+    // `archive-window`: `0s` keeps only the newest state. At most `366d`; `off` needs `--force`. See
+    // `docs/operations/disaster.md`.
     Spec {
         key: archive::WINDOW,
         meaning: "how far back the metadata can be restored from the drives; off keeps no archive",
         default: || show_duration(archive::WINDOW_DEFAULT),
         storage: Storage::AsText { check: check_archive_window },
     },
+    // `out-after`: It also applies to nodes. At most `7d`; less than `1min` needs `--force`. For planned work, use
+    // `ashlar maintenance`. See `docs/operations/drives.md`.
     Spec {
         key: OUT_AFTER,
         meaning: "how long a drive may be down before its shards are rebuilt on other drives",
         default: || show_duration(Times::default().lost_after),
         storage: Storage::AsText { check: check_out_after },
     },
+    // `background`: It sets how much all background jobs may slow down clients. See `docs/operations/drives.md`.
     Spec {
         key: BACKGROUND,
         meaning: "pace of repair and rebalancing while clients are busy: gentle, normal or fast",
@@ -117,6 +127,8 @@ const SETTINGS: &[Spec] = &[
             },
         },
     },
+    // `new-bucket-access`: The owner of a blocked bucket can allow public access later. See
+    // `docs/operations/buckets.md`.
     Spec {
         key: NEW_BUCKET_ACCESS,
         meaning: "whether policies and ACLs can make a new bucket public: open, or blocked as on AWS",
@@ -130,6 +142,7 @@ const SETTINGS: &[Spec] = &[
             },
         },
     },
+    // `new-bucket-history`: For example `7d`. Existing buckets do not change. See `docs/operations/history.md`.
     Spec {
         key: NEW_BUCKET_HISTORY,
         meaning: "how long a new bucket keeps deleted and overwritten objects, or off",
@@ -147,22 +160,28 @@ const SETTINGS: &[Spec] = &[
             },
         },
     },
+    // `new-bucket-acls`: See `docs/operations/buckets.md`.
     of_s3_port!(
         StoreSetting::NewBucketAcls,
         "whether new buckets accept ACLs such as public-read: on or off",
     ),
+    // `cors-origins`: See `docs/operations/buckets.md`.
     of_s3_port!(
         StoreSetting::CorsOrigins,
         "origins whose web pages may use buckets without CORS rules, ListBuckets and STS: a list, *, or off",
     ),
+    // `minio-admin-over-http`: See `docs/operations/minio.md`.
     of_s3_port!(
         StoreSetting::MinioAdminOverHttp,
         "whether mc admin works from other machines without TLS: on or off",
     ),
+    // `account-id`: They appear as `Account` and in `Arn`, for Terraform's AWS provider. Policies, ACLs and
+    // `x-amz-expected-bucket-owner` still name users by their ids.
     of_s3_port!(
         StoreSetting::AccountId,
         "12 digits that GetCallerIdentity reports as the account; off reports the user's id",
     ),
+    // `default-encryption`: `aes256` uses a store key. See `docs/operations/encryption.md`.
     Spec {
         key: DEFAULT_ENCRYPTION,
         meaning: "encryption of new objects when neither the request nor the bucket specifies one: none \
@@ -175,6 +194,7 @@ const SETTINGS: &[Spec] = &[
             },
         },
     },
+    // `audit-bucket`: See `docs/operations/audit.md`.
     Spec {
         key: AUDIT_BUCKET,
         meaning: "bucket that receives a copy of each node's audit log, or none",
@@ -189,12 +209,14 @@ const SETTINGS: &[Spec] = &[
             },
         },
     },
+    // `inline-max`: At most `16 KiB`. See `docs/operations/metadata-groups.md`.
     Spec {
         key: inline::SETTING,
         meaning: "size up to which new objects are stored in the metadata instead of on the drives",
         default: || inline::show(INLINE_MAX),
         storage: Storage::AsText { check: |value, _| inline::check(value).map_err(SettingError::Refused) },
     },
+    // `list-buckets`: Upgraded clusters keep `owned`. See `docs/operations/users.md`.
     Spec {
         key: LIST_BUCKETS,
         meaning: "buckets that ListBuckets shows: owned, or usable, which adds those that the user's policies allow \
@@ -207,12 +229,14 @@ const SETTINGS: &[Spec] = &[
             },
         },
     },
+    // `event-queue`: Less than `1 MiB` needs `--force`. See `docs/operations/events.md`.
     Spec {
         key: EVENT_QUEUE,
         meaning: "size of the event notifications that may wait in each metadata group; beyond it the oldest are lost",
         default: || exact_size(QUEUE_BYTES_DEFAULT),
         storage: Storage::AsText { check: check_event_queue },
     },
+    // `log-level`: It needs no restart. Libraries, and modules that `ASHLAR_LOG` names, keep their levels.
     Spec {
         key: LOG_LEVEL,
         meaning: "log level of all nodes: error, warn, info or debug; default follows ASHLAR_LOG",
@@ -226,6 +250,7 @@ const SETTINGS: &[Spec] = &[
             },
         },
     },
+    // `failure-domain`: Bootstrap chooses it. See `docs/operations/racks.md`.
     Spec {
         key: FAILURE_DOMAIN,
         meaning: "what shards and metadata voters are spread over: node, rack or zone",
@@ -235,6 +260,7 @@ const SETTINGS: &[Spec] = &[
             set: |map, value, _| Ok(domains::set(map, domains::parse(value)?)?),
         },
     },
+    // `metadata-groups`: See `docs/operations/metadata-groups.md`.
     Spec {
         key: group_count::SETTING,
         meaning: "number of metadata groups besides group 0, which can only rise; auto adds groups as the cluster grows",
@@ -243,6 +269,7 @@ const SETTINGS: &[Spec] = &[
             check: |value, _| group_count::parse(value).map_err(SettingError::Refused),
         },
     },
+    // `split-size`: At least `1 MiB`. See `docs/operations/split-buckets.md`.
     Spec {
         key: split_limits::SIZE,
         meaning: "metadata of one bucket in one group at which its keys are split automatically, or off",
@@ -254,6 +281,7 @@ const SETTINGS: &[Spec] = &[
             },
         },
     },
+    // `split-rate`: At least `50`. See `docs/operations/split-buckets.md`.
     Spec {
         key: split_limits::RATE,
         meaning: "writes a second to one bucket in one group at which its keys are split automatically, or off",

@@ -16,8 +16,11 @@ pub struct ConsoleConfig {
 #[derive(Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FileConsole {
+    /// A PEM file, as for the S3 port. Needs `tls_key`. Default: that of the S3 port.
     tls_cert: Option<PathBuf>,
+    /// A PEM file. Needs `tls_cert`. Default: that of the S3 port.
     tls_key: Option<PathBuf>,
+    /// The URL in shared links and commands, without a path. Default: this node's S3 address.
     s3_url: Option<String>,
 }
 

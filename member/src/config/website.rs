@@ -16,8 +16,12 @@ pub struct WebsiteConfig {
 #[derive(Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FileWebsite {
+    /// With `"web.example.com"`, `blog.web.example.com` is the bucket `blog`. Default: the whole host name is the
+    /// bucket.
     domain: Option<String>,
+    /// A PEM file, as for the S3 port. Needs `tls_key`. Default: plain HTTP.
     tls_cert: Option<PathBuf>,
+    /// A PEM file. Needs `tls_cert`.
     tls_key: Option<PathBuf>,
 }
 
