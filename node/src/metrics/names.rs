@@ -1,4 +1,6 @@
-//! The table of all metrics: name, kind and help text. `docs/operations/metrics.md` lists the same metrics.
+//! The table of all metrics: name, kind and help text.
+//!
+//! `docs/reference/metrics.md` is generated from it. A comment `# TITLE: TEXT` begins a section of that page.
 
 use Kind::{Counter, Gauge, Histogram};
 
@@ -11,20 +13,44 @@ pub(crate) enum Kind {
 
 /// Names without the prefix `ashlar_`.
 pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
-    ("usage_requests_total", Counter, "Authorised requests of a user or bucket"),
+    // # Users and buckets: Labels `node`, the node number; `kind`, which is `user` or `bucket`; and `name`. See
+    // `docs/operations/metrics.md`.
+    (
+        "usage_requests_total",
+        Counter,
+        "Requests of a user or bucket; denied ones count for the user `(not authorised)`",
+    ),
     ("usage_errors_total", Counter, "Requests of a user or bucket with a status of 5xx, including SlowDown"),
     ("usage_received_bytes_total", Counter, "Bytes of the request bodies of a user or bucket"),
     ("usage_sent_bytes_total", Counter, "Bytes of the response bodies of a user or bucket"),
-    ("usage_stored_bytes", Gauge, "Bytes that a user or bucket stores, as quotas count them"),
-    ("usage_stored_objects", Gauge, "Versions that a user or bucket stores"),
+    (
+        "usage_stored_bytes",
+        Gauge,
+        "Bytes that a user or bucket stores, as quotas count them, at the last sample",
+    ),
+    ("usage_stored_objects", Gauge, "Versions that a user or bucket stores, at the last sample"),
     ("usage_quota_ratio", Gauge, "Used part of the byte or object quota, whichever is fuller"),
-    ("history_bytes", Gauge, "Bytes of the history of all buckets"),
+    // # Bucket history: Label `node`. The leader of group 0 has these, at most 203 series. A deleted bucket is named
+    // `sthree-ID`. While a metadata group does not answer, the sizes lack its part. See `docs/operations/history.md`.
+    ("history_bytes", Gauge, "Bytes of the history of all buckets, without parity"),
     ("history_deleted_buckets", Gauge, "Deleted buckets that can be recovered"),
     ("history_waiting_buckets", Gauge, "Buckets with a request that waits for their history lock, up to 100"),
-    ("history_bucket_bytes", Gauge, "Bytes of a bucket's history, for the 100 largest"),
-    ("history_limit_ratio", Gauge, "Used part of the limit of a bucket's history, from 0.8 on"),
-    ("job_backlog", Gauge, "Items that wait for a background job on this node, by `name`, in the job's unit"),
-    ("job_oldest_age_seconds", Gauge, "How long the oldest of them has waited; 0 without a backlog"),
+    ("history_bucket_bytes", Gauge, "Bytes of a bucket's history, by `name`, for the 100 largest"),
+    (
+        "history_limit_ratio",
+        Gauge,
+        "Used part of a history limit, by `name`, for the 100 fullest that have reached 0.8; an owner's \
+         shared limit has the name of its largest bucket",
+    ),
+    // # Background jobs: Labels `node`, and `name`, the job. Each node reports its own part. See
+    // `docs/operations/background.md`.
+    ("job_backlog", Gauge, "Items that wait for a background job on this node, in the job's unit"),
+    (
+        "job_oldest_age_seconds",
+        Gauge,
+        "How long the job's oldest item has waited; 0 without a backlog. For `metadata-archive` and \
+         `archive-heads`, the age of the archive",
+    ),
     (
         "job_last_pass_age_seconds",
         Gauge,
@@ -35,13 +61,23 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
     ("job_paused", Gauge, "1 while an operator has paused the job"),
     ("job_stuck", Gauge, "1 if the job has only failed for 30 minutes, or a step hangs"),
     ("job_overdue", Gauge, "1 if the last complete pass of a weekly job began over 17.5 days ago"),
-    ("s3_requests_total", Counter, "S3 requests answered"),
-    ("s3_request_seconds", Histogram, "Time from the head of an S3 request to the end of its response"),
-    ("s3_request_bytes_total", Counter, "Bytes of S3 request bodies, as received on the wire"),
-    ("s3_response_bytes_total", Counter, "Bytes of S3 response bodies, as sent on the wire"),
+    // # S3: Label `node`, the address of the S3 port, as in `x-amz-id-2`. The node's RPC host takes the place of a
+    // wildcard address.
+    ("s3_requests_total", Counter, "S3 requests answered, by `operation` and `status`"),
+    (
+        "s3_request_seconds",
+        Histogram,
+        "Time from the headers of an S3 request to the end of its response, by `operation`",
+    ),
+    ("s3_request_bytes_total", Counter, "Bytes of S3 request bodies on the wire, by `operation`"),
+    ("s3_response_bytes_total", Counter, "Bytes of S3 response bodies on the wire, by `operation`"),
     ("s3_connections", Gauge, "Open client connections"),
     ("s3_idle_connections_closed_total", Counter, "Idle connections closed to make room for new clients"),
-    ("s3_health_requests_total", Counter, "Health requests, which no other metric counts"),
+    (
+        "s3_health_requests_total",
+        Counter,
+        "Health checks, by `question` and `status`; no other metric counts them",
+    ),
     (
         "s3_access_log_dropped_lines_total",
         Counter,
@@ -52,12 +88,17 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
         Gauge,
         "Expiry of the S3 port's certificate, in seconds since 1970",
     ),
+    // # Event notifications: Labels `node` and `target`. A new leader may count losses again; `ashlar target list`
+    // has the exact number. See `docs/operations/events.md`.
     ("events_delivered_total", Counter, "Event notifications that their `target` has acknowledged"),
     (
         "events_lost_total",
         Counter,
         "Event notifications dropped because the queue was full or the `target` was removed",
     ),
+    // # Replication: Labels `node`, `group`, `bucket` and `destination`. The leader of each group reports its keys,
+    // and a former leader NaN. Take the minimum of the recovery point, and the sum of the others. See
+    // `docs/operations/replication.md`.
     (
         "replication_recovery_point_timestamp_seconds",
         Gauge,
@@ -65,6 +106,8 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
     ),
     ("replication_pending_versions", Gauge, "Versions of the `bucket` that wait for the `destination`"),
     ("replication_failed_versions", Gauge, "Pending versions whose last attempt failed"),
+    // # Standby site: Label `node`. The leader of group 0 updates these every 30 s with what `ashlar site status`
+    // shows. See `docs/operations/sites.md`.
     (
         "site_recovery_point_timestamp_seconds",
         Gauge,
@@ -76,10 +119,15 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
         "Buckets, identities, providers and event targets that the paired site lacks",
     ),
     ("site_is_primary", Gauge, "1 on the primary site, 0 on the standby"),
+    // # Objects: Label `node`, the node number. These cover the requests and background work that the node handled.
     ("lifecycle_expired_versions_total", Counter, "Object versions deleted by lifecycle rules"),
     ("lifecycle_aborted_uploads_total", Counter, "Multipart uploads aborted by lifecycle rules"),
-    ("lifecycle_pass_seconds", Histogram, "Duration of one pass over the lifecycle rules of all buckets"),
-    ("transfer_bytes_total", Counter, "Bytes rewritten, by `kind`: transition or restore"),
+    (
+        "lifecycle_pass_seconds",
+        Histogram,
+        "Duration of one pass over the lifecycle rules of all buckets, including the work that was due",
+    ),
+    ("transfer_bytes_total", Counter, "Bytes rewritten, by `kind`: transition, restore or restripe"),
     (
         "transfer_failures_total",
         Counter,
@@ -100,7 +148,11 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
     ("datapath_stragglers_total", Counter, "Slow shards that a write did not wait for"),
     ("datapath_short_commits_total", Counter, "Writes acknowledged with fewer than all shards"),
     ("datapath_filled_slots_total", Counter, "Shards skipped by a write and completed afterwards"),
-    ("datapath_rebuilt_slots_total", Counter, "Shards rebuilt from the other shards of their chunk"),
+    (
+        "datapath_rebuilt_slots_total",
+        Counter,
+        "Shards rebuilt from the others of their chunk, for repair or after a write that omitted them",
+    ),
     ("datapath_abandoned_writes_total", Counter, "Writes that ended without a commit"),
     ("rpc_payload_calls_total", Counter, "Shard reads and writes over payload connections"),
     ("rpc_payload_fallbacks_total", Counter, "Shard reads and writes that found no idle payload connection"),
@@ -121,19 +173,26 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
     ),
     ("datapath_garbage_rows_total", Counter, "Deleted objects processed by garbage collection"),
     ("datapath_garbage_shards_total", Counter, "Shards deleted by garbage collection"),
+    // # The cluster: Label `node`. Each node reports the backlogs of the metadata groups that it leads, so sum over
+    // the nodes to get the cluster's.
     (
         "node_repair_slots",
         Gauge,
-        "Shards waiting for repair, by `reason`: missing, or crowded (to be moved or rebuilt on another \
-         drive)",
+        "Shards waiting for repair, by `reason`: missing, or crowded (too many of an object in one failure \
+         domain)",
     ),
     ("node_garbage_rows", Gauge, "Deleted and replaced objects waiting for garbage collection"),
     (
         "node_background_share",
         Gauge,
-        "Percentage of time that background work may use, given the current client load",
+        "Percentage of time that background work may use, given this node's client latency; 100 without \
+         clients",
     ),
-    ("node_repair_rate", Gauge, "Shards rebuilt or moved per second in the whole cluster"),
+    (
+        "node_repair_rate",
+        Gauge,
+        "Shards rebuilt or moved per second in the whole cluster, as this node sees it",
+    ),
     ("node_work_unknown", Gauge, "1 while older data is still being scanned, so more may need repair"),
     (
         "node_certificate_expires_seconds",
@@ -141,10 +200,20 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
         "Expiry of the node-to-node certificate, in seconds since 1970",
     ),
     ("node_certificate_overdue", Gauge, "1 if renewal of the node-to-node certificate is overdue"),
-    ("node_verdict", Gauge, "Cluster status as this node sees it: 0 SAFE, 1 NOT KNOWN YET, 2 LOOK, 3 DANGER"),
-    ("node_margin", Gauge, "Further failure domains whose loss all data is sure to survive"),
-    ("node_drive_failed", Gauge, "1 if the drive has failed or is missing"),
+    (
+        "node_verdict",
+        Gauge,
+        "Cluster status as this node sees it: 0 SAFE, 1 NOT KNOWN YET, 2 LOOK or RESTORED, 3 DANGER; `ashlar \
+         status` gives the reason",
+    ),
+    (
+        "node_margin",
+        Gauge,
+        "Further failure domains whose loss all data is sure to survive; 0 while that is not known",
+    ),
+    ("node_drive_failed", Gauge, "1 if the `drive` has failed or is missing"),
     ("node_metadata_free_bytes", Gauge, "Free space on the device of the data directory"),
+    // # Drives: Label `drive`, the drive's UUID. See `docs/operations/drives.md`.
     ("drive_live_bytes", Gauge, "Bytes of live shards"),
     ("drive_dead_bytes", Gauge, "Bytes of deleted data not yet reclaimed"),
     ("drive_used_bytes", Gauge, "Live and dead bytes together"),
@@ -177,6 +246,7 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
         "Time from a shard's first unit to its durable commit, including the sender's pauses",
     ),
     ("shard_read_bytes_total", Counter, "Shard payload read and verified"),
+    // # Metadata: Labels `node` and `group`, so one series per replica. See `docs/operations/metadata-groups.md`.
     ("metadata_proposal_seconds", Histogram, "Time from a proposal at the leader to its outcome"),
     ("metadata_read_seconds", Histogram, "Duration of linearizable reads"),
     ("metadata_leads", Gauge, "1 if the replica is the leader and hears from a majority of voters"),
@@ -189,7 +259,11 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
     ("metadata_term", Gauge, "Current Raft term of the replica"),
     ("metadata_commit_index", Gauge, "Index of the replica's last committed log entry"),
     ("metadata_applied_index", Gauge, "Index of the replica's last applied log entry"),
-    ("metadata_applied_entries_total", Counter, "Entries applied since the replica was opened"),
+    (
+        "metadata_applied_entries_total",
+        Counter,
+        "Entries applied since the replica was opened, including those in installed snapshots",
+    ),
     ("metadata_log_bytes", Gauge, "Bytes of the Raft log used by the group"),
     ("metadata_snapshot_age_seconds", Gauge, "Age of the group's last snapshot"),
     ("metadata_digest_mismatches_total", Counter, "Consistency checks of replicas that found a difference"),
@@ -201,8 +275,9 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
     (
         "metadata_clock_skew_seconds",
         Gauge,
-        "How far a voter's clock is ahead of the median, as seen by the leader",
+        "How far a voter's clock is ahead of the median, as seen by a leader; by `node` and `voter` only",
     ),
+    // # The Raft log: No labels, because all replicas of a node share it.
     ("raft_log_write_seconds", Histogram, "Time to write a batch to the Raft log, without the flush"),
     ("raft_log_flush_seconds", Histogram, "Time to flush a batch of the Raft log"),
     ("raft_log_batch_bytes", Histogram, "Size of a batch written to the Raft log"),
@@ -212,6 +287,7 @@ pub(crate) const METRICS: [(&str, Kind, &str); 115] = [
         "Time of a durable write in the data directory, as preflight last measured it before the node \
          started",
     ),
+    // # The process: No labels.
     ("process_cpu_microseconds_total", Counter, "CPU time of all threads of the process"),
     ("process_processors", Gauge, "Processors available to the process"),
     ("process_read_bytes_total", Counter, "Bytes read from devices, as counted by the kernel"),
@@ -265,20 +341,5 @@ mod tests {
         let read = |file: PathBuf| recorded(&fs::read_to_string(file).unwrap());
         let found: BTreeSet<String> = files.into_iter().flat_map(read).collect();
         assert_eq!(found, METRICS.iter().map(|(name, ..)| (*name).to_owned()).collect());
-    }
-
-    #[test]
-    fn the_page_has_every_metric_with_its_kind() {
-        let page = fs::read_to_string(workspace().join("docs/operations/metrics.md")).unwrap();
-        for (name, kind, _) in METRICS {
-            let kind = match kind {
-                Counter => "counter",
-                Gauge => "gauge",
-                Histogram => "histogram",
-            };
-            let name = format!("`ashlar_{name}`");
-            let row = page.lines().find(|line| line.starts_with("| `ashlar_") && line.contains(&name));
-            assert!(row.is_some_and(|row| row.contains(kind)), "{name} is not in the page as a {kind}");
-        }
     }
 }
