@@ -1,0 +1,1 @@
+"""The manual: its book, its generated pages and its tutorial."""
