@@ -2,11 +2,13 @@
 
 import itertools
 import os
+import tomllib
 
 import pytest
 from formats import version
 from formats.version import Build
 
+from harness import ROOT
 from harness.processes import run
 from harness.tools import tool
 
@@ -68,3 +70,11 @@ def test_uncommitted_changes_do_not_get_the_version_of_their_commit(folder, vers
     assert version_of(build, written=RELEASED + 1) == f"0.1.0.20261225205405.g{commit}"
     (folder / "source").write_text("changed")
     assert version_of(build, written=RELEASED + 1) == "0.1.0.20261225205406.local"
+
+
+def test_only_the_tag_of_the_version_is_released():
+    number = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
+    run(ROOT / "packaging/check-tag", f"v{number}")
+    for tag in (number, f"v{number}-rc1", "v0.1.0"):
+        refused = run(ROOT / "packaging/check-tag", tag, check=False)
+        assert (refused.returncode, f"needs v{number}" in refused.stderr) == (1, True)
