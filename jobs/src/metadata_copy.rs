@@ -106,7 +106,7 @@ async fn copy(member: &Member, now: Duration, batch: &mut Batch) -> State {
             }
         }
     }
-    if drives.is_empty() { State::Failed(problem) } else { State::Made { at: now, drives } }
+    if drives.is_empty() { State::Failed(problem) } else { State::Written { at: now, drives } }
 }
 
 /// Copies that are no longer renewed take space and have secrets, and nobody would restore them.
