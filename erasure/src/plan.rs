@@ -32,10 +32,6 @@ impl DecodePlan {
         self.targets.iter()
     }
 
-    pub fn source_set(&self) -> SlotSet {
-        self.sources
-    }
-
     pub fn target_set(&self) -> SlotSet {
         self.targets
     }

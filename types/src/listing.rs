@@ -1,7 +1,6 @@
 //! Questions and answers of the three listings.
 
 use crate::{
-    key::ObjectKey,
     object::VersionInfo,
     upload::{UploadId, UploadInfo},
     version::VersionId,
@@ -72,11 +71,4 @@ pub struct UploadPage {
     pub uploads: Vec<UploadInfo>,
     pub common_prefixes: Vec<String>,
     pub next: Option<(String, Option<UploadId>)>,
-}
-
-/// A version of a key that is to be deleted or read: the latest, or one by id.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ObjectRef {
-    pub key: ObjectKey,
-    pub version: Option<VersionId>,
 }

@@ -7,7 +7,7 @@
 use crate::{
     acl::Acl,
     body::{BodyStream, ReadStream},
-    bucket::{BucketName, Versioning},
+    bucket::BucketName,
     checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, ObjectChecksum},
     class::RestoreTime,
     condition::{ReadCondition, WriteCondition},
@@ -350,10 +350,4 @@ impl Quota {
     pub fn of(limits: &Limits) -> Self {
         Self { bytes: limits.get(Limit::Bytes), objects: limits.get(Limit::Objects) }
     }
-}
-
-/// A bucket's state besides its directory row.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BucketConfig {
-    pub versioning: Versioning,
 }

@@ -102,11 +102,6 @@ pub fn parse_transfer(kind: TransferKind, row: &[u8]) -> Option<Transfer> {
     })
 }
 
-pub fn parse_left(row: &[u8]) -> Option<(ShardId, DriveId)> {
-    let (shard, drive) = row.split_last_chunk::<4>()?;
-    Some((ShardId::decode(shard)?, DriveId(u32::from_be_bytes(*drive))))
-}
-
 pub fn parse_hold_end(row: &[u8]) -> Option<(Timestamp, u128)> {
     let (kind, rest) = row.split_first()?;
     let (until, reader) = rest.split_first_chunk::<8>()?;

@@ -568,11 +568,6 @@ impl GroupRecord {
         feature.is_enabled_at(self.feature_level)
     }
 
-    /// The group lost its history and began anew from one replica: shards that nobody names may belong to what was lost.
-    pub fn was_recovered(&self) -> bool {
-        self.kept.has(BEGUN_ANEW)
-    }
-
     /// Nodes and drives are numbered after these from now on.
     pub(crate) fn set_recovered(&mut self, node: u32, drive: u32) {
         self.kept.put(BEGUN_ANEW, [node.to_le_bytes(), drive.to_le_bytes()].concat());

@@ -148,11 +148,6 @@ impl XmlWriter {
         }
     }
 
-    /// Bytes written so far.
-    pub fn len_bytes(&self) -> usize {
-        self.out.len()
-    }
-
     /// Closes what is open, the root included.
     pub fn finish(mut self) -> Vec<u8> {
         while let Some(name) = self.open.pop() {

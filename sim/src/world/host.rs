@@ -69,7 +69,6 @@ struct State {
     number: Option<NodeId>,
     /// Kept beside the identity, as nodes do: whoever lost its metadata begins with it.
     map: Option<Arc<ClusterMap>>,
-    boots: u32,
     life: Option<Arc<Life>>,
     /// Why the process of the last life ended by itself.
     ended: Option<String>,
@@ -118,7 +117,6 @@ impl Host {
             disk,
             number: None,
             map: None,
-            boots: 0,
             life: None,
             ended: None,
             ages: Arc::default(),
@@ -146,10 +144,6 @@ impl Host {
     /// The number in the cluster, once it has joined.
     pub fn number(&self) -> Option<NodeId> {
         self.state().number
-    }
-
-    pub fn boots(&self) -> u32 {
-        self.state().boots
     }
 
     /// Why its last process ended by itself, told once.
@@ -319,7 +313,6 @@ impl Host {
 
     fn boot(&self) -> (Env, Arc<Life>, Option<NodeId>) {
         let mut state = self.state();
-        state.boots += 1;
         let disk = HostDisk::new(state.disk.clone(), state.seed.fork());
         let env = Env {
             clock: Arc::new(SimClock::new(self.shared.time.clone(), self.skew.clone())),
