@@ -1,6 +1,6 @@
 // Opens and closes dialogs. Each is made for one use, so that it starts from the page's values.
 
-import { find } from "./request.js";
+import { find, token } from "./request.js";
 
 /**
  * Replaces any open dialog.
@@ -14,6 +14,8 @@ export function open(dialog) {
     dialog.remove();
     const stopped = dialog.querySelector("[data-stopped]");
     if (stopped) sessionStorage.stopped = stopped.getAttribute("data-stopped");
+    const abort = dialog.querySelector("[data-abort]")?.getAttribute("data-abort");
+    if (abort) fetch(abort, { method: "POST", headers: { "x-token": token }, keepalive: true }).catch(console.warn);
     if (dialog.querySelector("[data-changed]")) location.reload();
   });
   dialog.showModal();

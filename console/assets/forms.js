@@ -23,6 +23,8 @@ function updateCommand(form) {
   for (const part of form.querySelectorAll("[data-when]")) {
     part.toggleAttribute("hidden", !typed(part.getAttribute("data-when") ?? ""));
   }
+  const warning = form.querySelector("[data-permanent]");
+  if (warning) find(".buttons .primary", form).classList.toggle("danger", !warning.hasAttribute("hidden"));
   for (const place of form.querySelectorAll("var")) {
     const { field = "", flag } = place.dataset;
     const value = typed(field);
@@ -42,7 +44,7 @@ function show(result, body, isLaterStep) {
   const earlier = isLaterStep ? [...result.querySelectorAll(".failures li")] : [];
   const list = body.querySelector(".failures");
   list?.replaceChildren(...[...earlier, ...list.children].slice(0, FAILURES_SHOWN));
-  result.querySelector("progress")?.remove();
+  for (const bar of result.querySelectorAll("progress")) bar.remove();
   if (isLaterStep && !list) result.append(...body.childNodes);
   else result.replaceChildren(...body.childNodes);
   const close = result.closest("dialog:has([data-changed])")?.querySelector("[data-close]");
@@ -65,11 +67,12 @@ async function send(form, button) {
   if (form.matches(".selection")) selected().forEach((item) => fields.append("item", item));
   const first = button?.getAttribute("formaction") ?? form.getAttribute("action");
   // A form whose dialog is closed has left the document, which ends its steps.
-  for (let action = first; action && form.isConnected; ) {
-    const { body, next } = await request(action, fields);
+  for (let action = first, carried = ""; action && form.isConnected; ) {
+    const { body, next } = await request(action, new URLSearchParams([...fields, ...new URLSearchParams(carried)]));
     if (next) return location.assign(next);
     const dialog = body.querySelector(":scope > dialog");
     const following = body.querySelector("[data-next]")?.getAttribute("data-next") ?? null;
+    carried = body.querySelector("[data-carried]")?.getAttribute("data-carried") ?? "";
     find("#message").replaceChildren();
     form.querySelector(".review")?.replaceChildren();
     if (dialog instanceof HTMLDialogElement) open(document.adoptNode(dialog));

@@ -7,7 +7,8 @@ const PART_BYTES = 8 << 20;
 const PARTS_MAX = 10_000;
 const FILES_AT_ONCE = 4;
 const ATTEMPTS = 3;
-const FAILURES_SHOWN = 50;
+const REASONS_SHOWN = 10;
+const NAMES_SHOWN = 5;
 /** The speed is that of the last few seconds. */
 const SPEED_WINDOW_MS = 5000;
 
@@ -18,7 +19,9 @@ const SPEED_WINDOW_MS = 5000;
 const page = new URLSearchParams(location.search);
 const bar = /** @type {HTMLProgressElement} */ (find("#uploading progress"));
 const replaces = /** @type {HTMLInputElement} */ (find("#drop [name=replace]"));
-const [report, cancel, failures] = ["#uploading span", "#uploading button", "#failures"].map((part) => find(part));
+const [report, cancel, dismiss, failures] = ["#uploading span", "#cancel", "#dismiss", "#failures"].map((part) => find(part));
+/** @type {Map<string, string[]>} The paths of the files that have failed, by reason. */
+const failed = new Map();
 
 /**
  * Unlike `fetch`, this reports the progress of the body.
@@ -60,7 +63,7 @@ async function post(action, fields, body, run) {
     run?.signal.throwIfAborted();
     const { status, responseText } = await transmit(`${action}?${new URLSearchParams(fields)}`, body, run);
     if (status === 200) return responseText;
-    if (status === 412) throw new Error("It already exists. To replace it, select “Replace existing objects” under Upload.");
+    if (status === 412) throw new Error("Existing objects are kept unless you select “Replace existing objects” under Upload.");
     if (attempt === ATTEMPTS || ![0, 500, 502, 503, 504].includes(status)) {
       throw new Error(parse(responseText).textContent || "The connection was closed.");
     }
@@ -132,6 +135,21 @@ function showSpeed() {
 }
 
 /**
+ * Files that fail for the same reason share one notice.
+ * @param {string} path
+ * @param {string} reason
+ */
+function showFailure(path, reason) {
+  if (!failed.has(reason)) failed.set(reason, []);
+  failed.get(reason)?.push(path);
+  const notices = [...failed].slice(0, REASONS_SHOWN).map(([text, paths]) => {
+    const more = paths.length > NAMES_SHOWN ? ` and ${paths.length - NAMES_SHOWN} more` : "";
+    return problem(`Not uploaded: ${paths.slice(0, NAMES_SHOWN).join(", ")}${more}\n${text}`);
+  });
+  failures.replaceChildren(...notices);
+}
+
+/**
  * @param {Item[]} items
  * @returns {Promise<void>}
  */
@@ -149,13 +167,13 @@ async function uploadAll(items) {
         done++;
       } catch (error) {
         if (run.signal.aborted) return;
-        const reason = error instanceof Error ? error.message : error;
-        if (failures.childElementCount < FAILURES_SHOWN) failures.append(problem(`${item.path}: ${reason}`));
+        showFailure(item.path, error instanceof Error ? error.message : String(error));
       }
     }
   };
   Object.assign(bar, { value: 0, max: items.reduce((sum, { file }) => sum + file.size, 0) || 1 });
   find("#uploading").hidden = cancel.hidden = bar.hidden = false;
+  dismiss.hidden = true;
   cancel.onclick = () => control.abort();
   window.onbeforeunload = (event) => event.preventDefault();
   const hideSpeed = showSpeed();
@@ -163,6 +181,7 @@ async function uploadAll(items) {
   hideSpeed();
   window.onbeforeunload = null;
   cancel.hidden = bar.hidden = true;
+  dismiss.hidden = false;
   await refresh("#listing");
   report.textContent = `${run.signal.aborted ? "Cancelled. " : ""}Uploaded ${count()}.`;
 }
@@ -190,10 +209,18 @@ let queue = Promise.resolve();
 
 /** @param {Item[] | Promise<Item[]>} items */
 function enqueue(items) {
-  if (cancel.hidden) failures.replaceChildren();
+  if (cancel.hidden) {
+    failed.clear();
+    failures.replaceChildren();
+  }
   find("#uploading").hidden = false;
   queue = queue.then(async () => uploadAll(await items)).catch((error) => failures.append(problem(String(error))));
 }
+
+dismiss.addEventListener("click", () => {
+  find("#uploading").hidden = true;
+  find("#drop").closest(".main-menu")?.querySelector("button")?.focus();
+});
 
 find("#drop").addEventListener("change", ({ target }) => {
   if (!(target instanceof HTMLInputElement && target.files)) return;

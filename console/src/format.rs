@@ -51,7 +51,19 @@ pub(crate) fn time(millis: u64) -> Markup {
 }
 
 pub(crate) fn iso_time(text: &str) -> Markup {
-    html! { time { (text.get(..19).map_or_else(|| text.to_owned(), |time| time.replace('T', " ") + " UTC")) } }
+    let shown = utc(text);
+    // A narrow screen breaks the line only after the date.
+    let (date, rest) = shown.split_once(' ').unwrap_or((&shown, ""));
+    html! { time { span { (date) } " " span { (rest) } } }
+}
+
+fn utc(iso: &str) -> String {
+    iso.get(..19).map_or_else(|| iso.to_owned(), |time| time.replace('T', " ") + " UTC")
+}
+
+/// The date of an HTTP header, written like other times. Empty if it is none.
+pub(crate) fn http_time(text: &str) -> String {
+    http_date::parse_http(text).map(|time| utc(&http_date::format_iso_seconds(time))).unwrap_or_default()
 }
 
 /// A message of the cluster, with its commands marked.

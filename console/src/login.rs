@@ -92,15 +92,16 @@ fn unusable(error: anyhow::Error) -> Problem {
 }
 
 impl SignIn<'_> {
-    /// `next` is the page to open afterwards.
-    pub(crate) async fn page(&self, next: &str, problem: Option<Problem>) -> Reply {
+    /// `next` is the page to open afterwards. The name or access key in `typed` is kept for another try.
+    pub(crate) async fn page(&self, next: &str, typed: &Params, problem: Option<Problem>) -> Reply {
         let providers =
             self.client.clock.timeout(PROVIDERS_TIME_MAX, self.logins.providers()).await.unwrap_or_default();
-        let form = |[user, secret]: [(&str, &str); 2], button: &str| {
+        let form = |[user, secret]: [(&str, &'static str); 2], button: &str| {
+            let name = typed.get(user.1);
             html! {
                 form.stack method="post" action=(link("login", &[("next", next)])) {
-                    label { (user.0) input name=(user.1) required autocomplete="username" autocapitalize="none"; }
-                    label { (secret.0) input name=(secret.1) type="password" required autocomplete="current-password"; }
+                    label { (user.0) input name=(user.1) value=(name) required autocomplete="username" autocapitalize="none"; }
+                    label { (secret.0) input name=(secret.1) type="password" required autofocus[!name.is_empty()] autocomplete="current-password"; }
                     button.primary { (button) }
                 }
             }

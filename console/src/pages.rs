@@ -17,6 +17,7 @@ mod limits;
 mod listing;
 mod new_bucket;
 mod object;
+mod object_copy;
 pub(crate) mod outage;
 mod overview;
 mod plot;
@@ -90,6 +91,7 @@ pub(crate) fn change<'a>(visit: &'a Visit, name: &'a str) -> BoxFuture<'a, Resul
         ("job", verb) => jobs::change(visit, verb).boxed(),
         ("bucket", "create") => new_bucket::create(visit).boxed(),
         ("bucket", "empty") => delete::empty_bucket(visit).boxed(),
+        ("bucket", "delete") => delete::bucket(visit).boxed(),
         ("bucket", verb) => buckets::change(visit, verb).boxed(),
         ("set", "replication") => replication::change(visit).boxed(),
         ("set", "limits") => limits::change(visit).boxed(),

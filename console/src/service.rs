@@ -336,7 +336,9 @@ impl Console {
         }
         let title =
             if problem.is_denied() { "You may not see this page" } else { "This page cannot be shown" };
-        Ok(reply::with_status(view::page(&visit, "", title, problem.render())?, problem.status))
+        let content = html! { (problem) div.actions { a.button href="buckets" { "Show the buckets" } } };
+        let content = if visit.has("bucket") { content } else { problem.render() };
+        Ok(reply::with_status(view::page(&visit, "", title, content)?, problem.status))
     }
 
     /// A long page counts against its user until the browser has read it.
@@ -359,7 +361,11 @@ impl Console {
                 let has_ended = !cookie.is_empty()
                     && self.sessions.get(cookie, self.env.clock.monotonic(), false).is_none();
                 return sign_in
-                    .page(next, has_ended.then(|| Problem::new(StatusCode::OK, "Your session has ended.")))
+                    .page(
+                        next,
+                        &params,
+                        has_ended.then(|| Problem::new(StatusCode::OK, "Your session has ended.")),
+                    )
                     .await;
             }
             "login" => {
@@ -394,7 +400,7 @@ impl Console {
             }
         };
         match result {
-            Err(problem) => sign_in.page(next, Some(client.explained(problem).await)).await,
+            Err(problem) => sign_in.page(next, &params, Some(client.explained(problem).await)).await,
             Ok(session) => {
                 let cookie = session::random(&*self.env.rng);
                 self.sessions.end(self.cookie(parts, "session"));

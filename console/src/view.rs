@@ -76,7 +76,8 @@ pub(crate) fn page(visit: &Visit, section: &str, title: &str, content: Markup) -
         header {
             a.skip href="#main" { "Skip to content" }
             a.brand href="./" { img src="icon.svg" alt=""; "Ashlar" }
-            nav aria-label="Main" {
+            button.narrow type="button" popovertarget="pages" { (icon("menu")) "Menu" }
+            nav id="pages" popover aria-label="Main" {
                 @for (title, name, pages) in NAVIGATION {
                     @if let Some(page) = pages.iter().find(|page| !session.hidden.contains(page)) {
                         a href=(page) aria-current=[(title == section).then_some("page")] { (icon(name)) (title) }

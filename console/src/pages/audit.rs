@@ -104,6 +104,7 @@ const SENTENCES: &[(&str, &str)] = &[
     ("PutSetting", "removed the setting {name}"),
     ("SetSessionSecret", "{replace?replaced:created} the secret for temporary keys"),
     ("PutJoinToken", "created a token with which a node can join"),
+    ("ReplaceCa", "took the step {step} in the replacement of the CA"),
     ("JoinNode", "added the node at {rpc}"),
     ("UpdateMap", "changed the cluster map: {to}"),
     ("RunJob", "started the job {name}"),
@@ -194,8 +195,9 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
     };
     let rows = entries.iter().map(|entry| {
         html! {
-            td.wraps { (iso_time(&entry.time)) }
+            td.extra { (iso_time(&entry.time)) }
             td.long {
+                small.narrow { (iso_time(&entry.time)) }
                 details.plain {
                     summary { strong { (name(&entry.by)) } " " (sentence(&entry.change)) "." }
                     pre { "Node " (entry.node) ": " (name(&entry.change)) }
@@ -215,7 +217,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
     let content = html! {
         (form::filters("audit", "Filter", fields))
         (view::missing(&missing))
-        (view::table("Audit log", &["Time", "Event"], empty, rows))
+        (view::table("Audit log", &["~Time", "Event"], empty, rows))
         (view::next_page(&visit.link("audit", &["by", "find", "kind"]), &after))
     };
     framed(visit, "Audit log", &content)

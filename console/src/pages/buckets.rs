@@ -18,6 +18,7 @@ use ashlar_proto::admin as wire;
 use ashlar_s3api::http_date::parse_iso;
 use ashlar_types::history::BucketRef;
 use futures_util::future::join_all;
+use http::{Request, StatusCode};
 use maud::{Markup, html};
 
 const PAGE: u32 = 50;
@@ -195,11 +196,13 @@ pub(super) async fn recoverable(visit: &Visit) -> Result<Reply> {
 pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
     let bucket = visit.typed("bucket");
     match verb {
-        "open" => visit.bucket("").map(|_| crate::reply::navigate(&link("objects", &[("bucket", &bucket)]))),
-        "delete" => {
-            visit.client.delete(visit.bucket("")?).await?;
-            visit.done("buckets", format!("The bucket {bucket} was deleted."))
-        }
+        // A user who may not list the objects may still have other rights in the bucket.
+        "open" => match visit.client.send(Request::head(visit.bucket("")?), String::new()).await {
+            Err(problem) if problem.status == StatusCode::NOT_FOUND => {
+                Err(Problem::new(problem.status, format!("There is no bucket `{bucket}`. Check the name.")))
+            }
+            _ => Ok(crate::reply::navigate(&link("objects", &[("bucket", &bucket)]))),
+        },
         "recover" => {
             let request =
                 wire::RecoverBucketRequest { bucket, name: visit.typed("name"), owner: visit.typed("owner") };

@@ -25,7 +25,7 @@ fn given(visit: &Visit, name: &'static str) -> Option<String> {
     visit.has(name).then(|| visit.get(name).to_owned())
 }
 
-pub(super) async fn page(visit: &Visit) -> Result<Reply> {
+async fn search(visit: &Visit) -> Result<wire::ShowChangesReply> {
     let mut request = wire::ShowChangesRequest {
         bucket: visit.typed("bucket"),
         prefix: visit.get("prefix").to_owned(),
@@ -34,7 +34,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
         limit: Some(PAGE),
     };
     let end = visit.client.clock.monotonic() + FILL_TIME_MAX;
-    let found = loop {
+    loop {
         match visit.client.admin(request.clone()).await {
             Ok(page)
                 if page.changes.is_empty()
@@ -43,10 +43,37 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
             {
                 (request.since, request.after) = (page.since, Some(page.next));
             }
-            Err(problem) if problem.is_denied() => return Err(problem),
-            found => break found,
+            found => return found,
         }
+    }
+}
+
+async fn is_off(visit: &Visit) -> bool {
+    let history = visit.client.admin(wire::ShowHistoryRequest { bucket: visit.typed("bucket") }).await;
+    history.is_ok_and(|history| history.keep_ms == 0 && history.snapshots.is_empty())
+}
+
+pub(super) async fn page(visit: &Visit) -> Result<Reply> {
+    let found = match search(visit).await {
+        Err(problem) if problem.is_denied() => return Err(problem),
+        found => found,
     };
+    let heading = html! { h2 { "Recently deleted or overwritten" } };
+    if found.is_err() && is_off(visit).await {
+        let text = "This bucket keeps no history, so its deletes and overwrites are not recorded. \
+            Turn on history to be able to undo them from now on.";
+        let content = html! {
+            (heading)
+            div.empty.stack {
+                p { (text) }
+                div.actions {
+                    a.button.primary href=(visit.link("history", &["bucket"])) { "Set up history" }
+                    a.button href=(visit.link("objects?deleted=on", &["bucket", "prefix"])) { "Look for older versions" }
+                }
+            }
+        };
+        return framed(visit, "History", &content);
+    }
     let list = found.map(|found| {
         let rows = found.changes.iter().map(|change| html! {
             td.long { (name(&change.key)) " " (badge(&change.kind)) }
@@ -76,7 +103,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
     let all =
         form::asking(&visit.link("history-undelete", &["bucket", "prefix", "since"]), "Undelete all", "undo");
     let content = html! {
-        (view::toolbar(html! { h2 { "Recently deleted or overwritten" } }, html! { @if list.is_ok() { (all) } }))
+        (view::toolbar(heading, html! { @if list.is_ok() { (all) } }))
         (form::filters(&visit.link("deleted", &["bucket"]), "Filter", fields))
         (view::or_problem(list))
     };

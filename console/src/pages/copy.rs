@@ -2,11 +2,11 @@
 
 use super::{
     buckets::real_name,
-    selection::{Entry, Selection, Tally},
+    object_copy::{ObjectCopy, Outcome},
+    selection::{self, Entry, Selection, Tally},
 };
 use crate::{
     format::word,
-    guard::text,
     params::link,
     problem::{Problem, Result},
     reply::{self, Reply},
@@ -19,51 +19,14 @@ use maud::{Markup, html};
 
 const STEP: usize = 16;
 const AT_ONCE: usize = 8;
-/// A copy gets these from its request, not from its source.
-const KEPT_HEADERS: [&str; 4] = [
-    "x-amz-storage-class",
-    "x-amz-server-side-encryption",
-    "x-amz-server-side-encryption-aws-kms-key-id",
-    "x-amz-website-redirect-location",
-];
-
-/// Both are S3 paths. Returns the ETag of what was copied.
-pub(super) async fn copy(visit: &Visit, from: &str, to: &str, replaces: bool) -> Result<String> {
-    let head =
-        visit.client.send(Request::head(from), String::new()).await.map_err(|problem| {
-            match problem.status {
-                StatusCode::BAD_REQUEST => {
-                    Problem::invalid("It cannot be read without a customer's key. Use an S3 client.")
-                }
-                _ => problem,
-            }
-        })?;
-    let etag = text(head.headers(), "etag");
-    let mut request =
-        Request::put(to).header("x-amz-copy-source", from).header("x-amz-copy-source-if-match", etag);
-    for name in KEPT_HEADERS.into_iter().filter(|name| head.headers().contains_key(*name)) {
-        request = request.header(name, text(head.headers(), name));
-    }
-    if !replaces {
-        request = request.header("if-none-match", "*");
-    }
-    visit.client.result(request, String::new()).await.map(|_| etag.to_owned()).map_err(|problem| {
-        match &*problem.code {
-            "PreconditionFailed" if !replaces => Problem::new(
-                problem.status,
-                "The destination exists. Select Replace existing objects to replace it.",
-            ),
-            _ => problem,
-        }
-    })
-}
 
 /// The beginning of the selected keys that the destination replaces.
 fn stem<'a>(visit: &'a Visit, selection: &'a Selection) -> &'a str {
     if let [one] = &selection.items[..] { one } else { visit.get("prefix") }
 }
 
-fn ask(visit: &Visit, selection: &Selection, verb: &str, action: String) -> Markup {
+async fn ask(visit: &Visit, selection: &Selection, verb: &str, action: String) -> Markup {
+    let total = selection::total(visit).await;
     let (button, about, command) = match (verb, visit.past()) {
         ("rename", _) => (
             "Rename",
@@ -89,8 +52,9 @@ fn ask(visit: &Visit, selection: &Selection, verb: &str, action: String) -> Mark
             (false, _) => form::optional("To the folder", "to", stem, "the top of the bucket"),
         }),
         form::required("In the bucket", "into", &real_name(visit)),
+        total,
         form::tick("Replace existing objects", "replace"),
-        html! { div.wide data-when="replace" { p.notice.bad { "Replacing is permanent, unless the bucket keeps versions or history." } } },
+        html! { div.wide data-when="replace" data-permanent { p.notice.bad { "Replacing is permanent, unless the bucket keeps versions or history." } } },
     ];
     Form::new(action, button, command)
         .showing(html! { p { (button) " " (selection.described()) ". " (about) } })
@@ -107,13 +71,43 @@ fn destination(stem: &str, typed: &str) -> String {
     }
 }
 
+/// An object that was replaced meanwhile is not the one that was copied, and stays.
+async fn delete_source(visit: &Visit, path: &str, etag: &str) -> Result<()> {
+    let deleted = visit.client.send(Request::delete(path).header("if-match", etag), String::new()).await;
+    deleted.map(drop).map_err(|problem| {
+        Problem::new(problem.status, format!("It was copied, but not deleted: {}", problem.message))
+    })
+}
+
+fn tally<'a>(visit: &Visit, results: impl Iterator<Item = (&'a Entry, Result<Outcome>)>) -> Result<Tally> {
+    let mut tally = Tally::of(visit)?;
+    for (Entry { key, .. }, result) in results {
+        match result {
+            Ok(Outcome::Copied(_)) => tally.add(1),
+            Ok(Outcome::NeedsParts) => tally.carry("large", key),
+            Ok(Outcome::Partly(unfinished)) => {
+                tally.carry("large", key);
+                tally.unfinished = Some(unfinished);
+            }
+            Err(problem) if problem.is_of_keys() || problem.code == "NoSuchBucket" => return Err(problem),
+            Err(problem) if problem.status == StatusCode::NOT_FOUND => tally.fail(key, "It does not exist."),
+            Err(problem) => tally.fail(key, &problem.message),
+        }
+    }
+    Ok(tally)
+}
+
 pub(super) async fn selected(visit: &Visit, verb: &str) -> Result<Reply> {
     let (mut selection, action) =
         (Selection::of(visit)?, visit.link(&format!("objects-{verb}"), &["bucket", "prefix"]));
     if visit.has("ask") {
-        return Ok(reply::markup(ask(visit, &selection, verb, action)));
+        return Ok(reply::markup(ask(visit, &selection, verb, action).await));
     }
-    let (entries, mut tally) = (selection.next(&visit.client, STEP).await?, Tally::of(visit)?);
+    // Large objects that an earlier step has met are copied one by one, before the walk continues.
+    let entries = match visit.get("large") {
+        "" => selection.next(&visit.client, STEP).await?,
+        key => vec![Entry { key: key.to_owned(), size: None }],
+    };
     let (stem, into) = (stem(visit, &selection), bucket_path(visit.get("into"))?);
     let to = destination(stem, visit.get("to"));
     if to.starts_with('/') && !stem.starts_with('/') {
@@ -134,49 +128,35 @@ pub(super) async fn selected(visit: &Visit, verb: &str) -> Result<Reply> {
         if is_selected(&new) {
             return Err(Problem::invalid("Its new name is part of the selection."));
         }
-        let from = object_path(&selection.bucket_path, key)?;
+        let (from, replaces) = (object_path(&selection.bucket_path, key)?, visit.has("replace"));
+        let copy = ObjectCopy { visit, from: &from, bucket: visit.get("into"), key: &new, replaces };
         // A folder whose content moves to the top of the bucket has no successor.
-        let etag = match new.is_empty() {
-            true if *size == Some(0) => "*".to_owned(),
+        let outcome = match new.is_empty() {
+            true if *size == Some(0) => Outcome::Copied("*".to_owned()),
             true => {
                 return Err(Problem::invalid("The folder's own object has content, and would get no name."));
             }
-            false => copy(visit, &from, &object_path(&into, &new)?, visit.has("replace")).await?,
+            false if visit.has("large") => copy.in_parts().await?,
+            false => copy.whole().await?,
         };
-        if verb == "rename" {
-            // An object that was replaced meanwhile is not the one that was copied.
-            let deleted =
-                visit.client.send(Request::delete(&from).header("if-match", etag), String::new()).await;
-            deleted.map_err(|problem| {
-                Problem::new(problem.status, format!("It was copied, but not deleted: {}", problem.message))
-            })?;
+        if let ("rename", Outcome::Copied(etag)) = (verb, &outcome) {
+            delete_source(visit, &from, etag).await?;
         }
-        Ok(())
+        Ok(outcome)
     };
     let transfers = Vec::from_iter(entries.iter().map(|entry| transfer(entry).boxed()));
-    let results: Vec<Result<()>> = stream::iter(transfers).buffered(AT_ONCE).collect().await;
-    for (entry, result) in entries.iter().zip(results) {
-        match result {
-            Ok(()) => tally.add(1),
-            Err(problem) if problem.is_of_keys() || problem.code == "NoSuchBucket" => return Err(problem),
-            Err(problem) if problem.status == StatusCode::NOT_FOUND => {
-                tally.fail(&entry.key, "It does not exist.")
-            }
-            Err(problem) => tally.fail(&entry.key, &problem.message),
-        }
-    }
+    let results: Vec<Result<Outcome>> = stream::iter(transfers).buffered(AT_ONCE).collect().await;
+    let mut tally = tally(visit, entries.iter().zip(results))?;
+    visit.params.all("large").skip(1).for_each(|key| tally.carry("large", key));
+    let next =
+        if tally.is_carrying() { Some(selection.position(&action)) } else { selection.continued(&action) };
     let folder = if selection.items.len() == 1 {
         to.strip_suffix('/').unwrap_or(&to).trim_end_matches(|sign| sign != '/')
     } else {
         &to
     };
     let page = link("objects", &[("bucket", &visit.typed("into")), ("prefix", folder)]);
-    tally.reply(
-        visit,
-        (if verb == "rename" { "Renamed" } else { "Copied" }, "object"),
-        selection.continued(&action),
-        &page,
-    )
+    tally.reply(visit, (if verb == "rename" { "Renamed" } else { "Copied" }, "object"), next, &page)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-//! Deletes selected objects, or all versions of a bucket, and says beforehand whether that can be undone.
+//! Deletes selected objects, all versions of a bucket, or a bucket, and says beforehand whether that can be undone.
 
-use super::selection::{Selection, Tally};
+use super::selection::{self, Selection, Tally};
 use crate::{
     client::field,
     format::span,
@@ -16,6 +16,14 @@ use maud::html;
 
 const AT_ONCE: usize = 1000;
 const DOCUMENT_BYTES_MAX: usize = 1 << 20;
+const PERMANENT: &str = "This is permanent. It cannot be undone.";
+const MAYBE_PERMANENT: &str =
+    "This is permanent, unless an administrator has turned on history for the bucket.";
+
+/// Whether a bucket may have history although asking for it has failed.
+fn hides_history(problem: &Problem) -> bool {
+    problem.is_denied() || problem.status.is_server_error()
+}
 
 /// Adds to a form whether its delete is permanent. `by_version`: it deletes versions, so versioning keeps nothing.
 pub(super) async fn with_consequence(visit: &Visit, form: Form, by_version: bool) -> Result<Form> {
@@ -24,8 +32,7 @@ pub(super) async fn with_consequence(visit: &Visit, form: Form, by_version: bool
         join(visit.client.parsed_setting(visit.bucket("?versioning")?), history).await;
     let is_versioned =
         versioning.map(|found| field(&found, "Status") == "Enabled").ok().filter(|_| !by_version);
-    let is_unknown =
-        history.as_ref().is_err_and(|problem| problem.is_denied() || problem.status.is_server_error());
+    let is_unknown = history.as_ref().is_err_and(hides_history);
     Ok(match history.map(|history| history.keep_ms) {
         _ if is_versioned == Some(true) => {
             form.about("The bucket keeps older versions, so you can undo this under Show deleted objects.")
@@ -38,10 +45,8 @@ pub(super) async fn with_consequence(visit: &Visit, form: Form, by_version: bool
         _ if is_versioned.is_none() && !by_version => {
             form.about("This is permanent, unless the bucket keeps versions or history.").permanent(true)
         }
-        _ if is_unknown => form
-            .about("This is permanent, unless an administrator has turned on history for the bucket.")
-            .permanent(true),
-        _ => form.about("This is permanent. It cannot be undone.").permanent(true),
+        _ if is_unknown => form.about(MAYBE_PERMANENT).permanent(true),
+        _ => form.about(PERMANENT).permanent(true),
     })
 }
 
@@ -82,7 +87,8 @@ pub(super) async fn selected(visit: &Visit) -> Result<Reply> {
             selection.commands(|item, flag| format!("{} {}{flag}", visit.aws("s3 rm"), visit.uri(item)));
         let form = Form::new(action, "Delete", commands)
             .showing(html! { p { "Delete " (selection.described()) "?" } (selection.names()) });
-        return Ok(reply::markup(with_consequence(visit, form, false).await?.dialog(selection.fields())));
+        let (form, total) = join(with_consequence(visit, form, false), selection::total(visit)).await;
+        return Ok(reply::markup(form?.dialog(selection.fields().chain([total]))));
     }
     let (entries, mut tally) = (selection.next(&visit.client, AT_ONCE).await?, Tally::of(visit)?);
     delete_all(visit, entries.into_iter().map(|entry| (entry.key, String::new())).collect(), &mut tally)
@@ -98,10 +104,22 @@ pub(super) async fn selected(visit: &Visit) -> Result<Reply> {
 pub(super) async fn empty_bucket(visit: &Visit) -> Result<Reply> {
     let (bucket, action) = (visit.typed("bucket"), visit.link("bucket-empty", &["bucket"]));
     if visit.has("ask") {
-        let form = Form::new(action, "Empty bucket", "")
+        let command = format!(
+            "# Deletes up to 500 versions. Repeat it until the bucket is empty.\n{} --delete \"$({} --max-keys 500 \
+             --output json --query '{{Objects: [Versions, DeleteMarkers][].{{Key: Key, VersionId: VersionId}}}}')\"",
+            visit.s3api("delete-objects"),
+            visit.s3api("list-object-versions")
+        );
+        let stats = visit.client.admin(wire::BucketStatsRequest { bucket: bucket.clone() }).await;
+        let total = stats.map_or(0, |stats| stats.objects + stats.noncurrent_versions + stats.delete_markers);
+        let form = Form::new(action, "Empty bucket", command)
             .about(format!("Delete all objects of {bucket}, with all their versions?"));
         let field = form::wide(form::required("Type the name of the bucket", "name", ""));
-        return Ok(reply::markup(with_consequence(visit, form, true).await?.dialog([field])));
+        return Ok(reply::markup(
+            with_consequence(visit, form, true)
+                .await?
+                .dialog([field, form::hidden("total", &total.to_string())]),
+        ));
     } else if visit.typed("name") != bucket {
         return Err(Problem::invalid(format!("Type `{bucket}` to confirm.")));
     }
@@ -114,4 +132,29 @@ pub(super) async fn empty_bucket(visit: &Visit) -> Result<Reply> {
     let (key, version) = (decoded(field(&listed, "NextKeyMarker")), field(&listed, "NextVersionIdMarker"));
     let next = (!key.is_empty()).then(|| link(&action, &[("key", &key), ("version", version)]));
     tally.reply(visit, ("Deleted", "version"), next, &visit.link("settings", &["bucket"]))
+}
+
+pub(super) async fn bucket(visit: &Visit) -> Result<Reply> {
+    let bucket = visit.typed("bucket");
+    if !visit.has("ask") {
+        visit.client.delete(visit.bucket("")?).await?;
+        return visit.done("buckets", format!("The bucket {bucket} was deleted."));
+    }
+    let form =
+        Form::new(visit.link("bucket-delete", &["bucket"]), "Delete bucket", visit.s3api("delete-bucket"))
+            .about(format!(
+                "Delete the bucket {bucket} and its settings? It must be empty: use Empty bucket first."
+            ));
+    let form = match visit.client.admin(wire::ShowHistoryRequest { bucket }).await {
+        Ok(history) if history.keep_ms > 0 => form.about(format!(
+            "It keeps history, so it can be recovered under Deleted buckets for {}.",
+            span(history.keep_ms / 1000)
+        )),
+        Ok(history) if !history.snapshots.is_empty() => {
+            form.about("It can be recovered under Deleted buckets for as long as it has snapshots.")
+        }
+        Err(problem) if hides_history(&problem) => form.about(MAYBE_PERMANENT).permanent(true),
+        _ => form.about(PERMANENT).permanent(true),
+    };
+    Ok(reply::markup(form.dialog([])))
 }

@@ -1,7 +1,7 @@
 //! Background jobs, and the objects that lack shards.
 
 use crate::{
-    format::{counted, name, number, sentence, span},
+    format::{counted, name, number, sentence, size, span},
     params::link,
     problem::{Problem, Result},
     reply::Reply,
@@ -21,6 +21,20 @@ fn framed(visit: &Visit, title: &str, content: &Markup) -> Result<Reply> {
     view::section(visit, ("Jobs", &tabs), title, content)
 }
 
+fn amount(count: u64, unit: &str) -> String {
+    if unit == "bytes" { size(count) } else { format!("{} {unit}", number(count)) }
+}
+
+/// Empty for a job that makes no progress.
+#[expect(clippy::cast_possible_truncation, reason = "the fraction of a large rate is not shown")]
+fn rate(per_second: f64, unit: &str) -> String {
+    match per_second {
+        ..=0.0 => String::new(),
+        ..10.0 => format!("{per_second:.1} {unit}/s"),
+        _ => format!("{}/s", amount(per_second as u64, unit)),
+    }
+}
+
 fn row(job: &wire::Job, now: u64) -> Markup {
     let ago = |time: u64| format!("{} ago", span(now.saturating_sub(time) / 1000));
     let button = |title: &'static str| {
@@ -38,8 +52,8 @@ fn row(job: &wire::Job, now: u64) -> Markup {
             @if let Some(time) = job.last_error_ms { br; small { "Last error, " (ago(time)) ": " (job.last_error) } }
         }
         td { (badge(&job.state)) }
-        td.number.extra { @if job.backlog_is_partial { "≥ " } (number(job.backlog)) " " (job.unit) }
-        td.number.extra { (format!("{:.1}/s", job.per_second)) }
+        td.number.extra { @if job.backlog_is_partial { "≥ " } (amount(job.backlog, &job.unit)) }
+        td.number.extra { (rate(job.per_second, &job.unit)) }
         td.extra { (job.ends_in_seconds.map(span).unwrap_or_default()) }
         td.extra { (job.last_pass_ms.map(ago).unwrap_or_default()) }
         td.buttons {
@@ -127,4 +141,16 @@ pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
         (view::next_page(&visit.link("damaged", &["degraded"]), &after))
     };
     framed(visit, title, &body)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_rate_has_its_unit() {
+        let rates = [(0.0, "keys"), (0.5, "keys"), (1234.5, "shards"), (2048.0, "bytes")];
+        assert_eq!(
+            rates.map(|(rate, unit)| super::rate(rate, unit)),
+            ["", "0.5 keys/s", "1,234 shards/s", "2.0 KiB/s"]
+        );
+    }
 }

@@ -1,6 +1,9 @@
 //! The access keys of a user, and one's own service accounts.
 
-use super::{access::framed, limits};
+use super::{
+    access::{self, framed},
+    limits,
+};
 use crate::{
     format::{name, time, word},
     params::link,
@@ -55,7 +58,7 @@ fn new_account(user: &str, is_own: bool) -> Markup {
     form.about("The key has its user's rights, or with a policy only those that both allow.").fields(fields)
 }
 
-pub(super) fn of_user(user: &wire::User) -> Markup {
+pub(super) fn of_user(visit: &Visit, user: &wire::User) -> Markup {
     let action = |verb: &str, key: &str| link(&format!("key-{verb}"), &[("user", &user.id), ("key", key)]);
     let switch = |title: &'static str, key: &str| {
         let verb = title.to_lowercase();
@@ -63,13 +66,13 @@ pub(super) fn of_user(user: &wire::User) -> Markup {
             .about(format!("{title} the key {key}?"))
     };
     let rows = user.access_keys.iter().map(|key| html! {
-        @let is_disabled = user.disabled_keys.contains(key);
+        @let (is_disabled, refusal) = (user.disabled_keys.contains(key), refusal(visit, Some(user), key));
         td.long { code { (name(key)) } @if user.service_accounts.contains(key) { br; small { "service account" } } }
         td { (state(is_disabled)) }
         td.buttons {
             (view::more(html! {
-                (switch(if is_disabled { "Enable" } else { "Disable" }, key))
-                (deletion(action("delete", key), key, "ashlar user key delete"))
+                (switch(if is_disabled { "Enable" } else { "Disable" }, key).refused(refusal))
+                (deletion(action("delete", key), key, "ashlar user key delete").refused(refusal))
             }))
         }
     });
@@ -97,7 +100,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
         }
         td { (state(account.disabled)) }
         td.extra { @if let Some(end) = account.expires_ms { (time(end)) } @else { "never" } }
-        td.buttons { (deletion(link("key-revoke", &[("key", key)]), key, "ashlar service-account delete")) }
+        td.buttons { (deletion(link("key-revoke", &[("key", key)]), key, "ashlar service-account delete").refused(refusal(visit, None, key))) }
     });
     let about = html! { p { "These keys are service accounts for your programs. They have your rights, and never more." } };
     let empty = "You have none yet. Create one for each program, so that you can replace it alone.";
@@ -109,35 +112,26 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
     framed(visit, "My keys", &content)
 }
 
-/// Refuses to delete or disable the key of this session, or the last enabled one of its user.
-async fn check_not_own(visit: &Visit, key: &str) -> Result<()> {
+/// Why a key must not be deleted or disabled: it is that of this session, or the last enabled one of its user.
+fn refusal(visit: &Visit, user: Option<&wire::User>, key: &str) -> Option<&'static str> {
     if visit.session.generation.as_ref().is_some_and(|(own, _)| own == key) {
-        return Err(Problem::invalid(
+        return Some(
             "You are signed in with this key, so this could lock you out. Sign in with another key first.",
-        ));
+        );
     }
-    let users = match visit.client.admin(wire::ListUsersRequest::default()).await {
-        Err(problem) if problem.is_denied() => return Ok(()),
-        found => found?.users,
-    };
-    let is_last = users.iter().filter(|user| user.id == visit.session.user).any(|user| {
-        let lasting = user
-            .access_keys
-            .iter()
-            .filter(|own| !user.disabled_keys.contains(own) && !user.service_accounts.contains(own));
-        lasting.eq([key])
-    });
-    if is_last {
-        Err(Problem::invalid("This is your only key, so this would lock you out. Add another one first."))
-    } else {
-        Ok(())
-    }
+    let user = user.filter(|user| user.id == visit.session.user)?;
+    let lasting = user
+        .access_keys
+        .iter()
+        .filter(|own| !user.disabled_keys.contains(own) && !user.service_accounts.contains(own));
+    lasting.eq([key]).then_some("This is your only key, so this would lock you out. Add another one first.")
 }
 
 pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
     let (client, id, page) = (&visit.client, visit.get("key").to_owned(), visit.link("user", &["user"]));
     if matches!(verb, "revoke" | "delete" | "disable") {
-        check_not_own(visit, &id).await?;
+        let own = access::own_user(visit).await?;
+        refusal(visit, own.as_ref(), &id).map_or(Ok(()), |why| Err(Problem::invalid(why)))?;
     }
     match verb {
         "create" => {

@@ -98,7 +98,7 @@ fn progress() -> Markup {
     html! {
         section.card id="uploading" aria-label="Upload" hidden {
             progress aria-label="Upload progress" {}
-            (view::toolbar(html! { span role="status" {} " " small id="speed" {} }, html! { button { "Cancel" } }))
+            (view::toolbar(html! { span role="status" {} " " small id="speed" {} }, html! { button id="cancel" { "Cancel" } button id="dismiss" hidden { "Close" } }))
             div.stack id="failures" role="alert" {}
         }
         script type="module" src="upload.js" {}

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     client::field,
-    format::{name, size, span, word},
+    format::{http_time, name, size, span, word},
     guard::text,
     params::link,
     problem::{Problem, Result},
@@ -32,9 +32,8 @@ pub(super) const KEPT: &[&str] = &["bucket", "key", "version"];
 /// Drawing checks every shard, so a larger object needs a click.
 const DRAWN_BYTES_MAX: u64 = 256 << 20;
 const LINK_LIFE_MAX: Duration = Duration::from_hours(7 * 24);
-const FACTS: [(&str, &str); 7] = [
+const FACTS: [(&str, &str); 6] = [
     ("Type", "content-type"),
-    ("Modified", "last-modified"),
     ("ETag", "etag"),
     ("Version", "x-amz-version-id"),
     ("Storage class", "x-amz-storage-class"),
@@ -105,6 +104,7 @@ fn buttons(visit: &Visit) -> Markup {
     let share = Form::new(visit.link("object-share", KEPT), "Create link", presign)
         .title("Share a link")
         .opener("Share", "link")
+        .harmless()
         .fields([form::required("Valid for", "time", "1h")]);
     let of_selection = |action, words, name| {
         let fields = [("prefix", key.trim_end_matches(|sign| sign != '/')), ("item", &*selection::item(key))];
@@ -129,6 +129,7 @@ fn buttons(visit: &Visit) -> Markup {
 fn details(visit: &Visit, headers: &HeaderMap, tags: Markup, can_lock: bool, versions: &Markup) -> Markup {
     let len = text(headers, "content-length").parse().unwrap_or(0);
     let (shards, shown_len) = (visit.link("shards", KEPT), size(len));
+    let modified = http_time(text(headers, "last-modified"));
     let metadata = headers
         .keys()
         .filter_map(|header| Some((header.as_str().strip_prefix("x-amz-meta-")?, header.as_str())));
@@ -140,7 +141,7 @@ fn details(visit: &Visit, headers: &HeaderMap, tags: Markup, can_lock: bool, ver
     };
     html! {
         div.columns {
-            (card("Details", view::facts([("Size", shown_len.as_str())].into_iter().chain(known))))
+            (card("Details", view::facts([("Size", shown_len.as_str()), ("Modified", modified.as_str())].into_iter().chain(known))))
             (card("Preview", preview(visit, headers, len)))
             (tags)
             @if can_lock { (protection::card(visit, headers)) }

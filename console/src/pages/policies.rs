@@ -1,6 +1,6 @@
 //! Policies: their editor, attaching them, and why a request is allowed.
 
-use super::access::framed;
+use super::access::{framed, lockout_warning, own_policies};
 use crate::{
     format::{name, sentence, word},
     params::link,
@@ -32,8 +32,13 @@ pub(super) async fn names(visit: &Visit) -> Result<Vec<String>> {
     Ok(found.policies.into_iter().chain(found.built_in).map(|policy| policy.name).collect())
 }
 
-/// `holder` is "user" or "group", and its name.
-pub(super) fn attached(holder: (&str, &str), policies: &[String], offered: &Result<Vec<String>>) -> Markup {
+/// `holder` is "user" or "group", and its name. `warning` is shown before a policy is detached.
+pub(super) fn attached(
+    holder: (&str, &str),
+    policies: &[String],
+    offered: &Result<Vec<String>>,
+    warning: &Markup,
+) -> Markup {
     let flag = format!("--{} {}", holder.0, word(holder.1));
     let detach = |policy: &str| {
         Form::new(
@@ -42,6 +47,7 @@ pub(super) fn attached(holder: (&str, &str), policies: &[String], offered: &Resu
             format!("ashlar policy detach {} {flag}", word(policy)),
         )
         .about(format!("Detach the policy {policy}?"))
+        .showing(warning)
     };
     let rows =
         policies.iter().map(|policy| html! { td.long { (opener(policy)) } td.buttons { (detach(policy)) } });
@@ -69,6 +75,8 @@ fn opener(policy: &str) -> Markup {
 
 pub(super) async fn page(visit: &Visit) -> Result<Reply> {
     let found = visit.client.admin(wire::ListPoliciesRequest::default()).await?;
+    let own = own_policies(visit).await;
+    let warning = |policy: &str| lockout_warning(visit, own.iter().any(|own| own == policy));
     let delete = |policy: &str| {
         Form::new(
             link("policy-delete", &[("policy", policy)]),
@@ -76,6 +84,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
             format!("ashlar policy delete {}", word(policy)),
         )
         .about(format!("Delete the policy {policy}? That is permanent."))
+        .showing(warning(policy))
         .permanent(true)
     };
     let stored = found
@@ -99,7 +108,7 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
         form::editor("Policy as JSON", text, Some("policy-check")),
     ];
     if open.is_some() {
-        return framed(visit, "Policies", &card(title, save.inline(fields)));
+        return framed(visit, "Policies", &card(title, save.showing(warning(opened)).inline(fields)));
     }
     let create = save.title(title).opener("Create policy", "").primary().fields(fields);
     let content = html! {

@@ -6,7 +6,7 @@
 use crate::{
     client::{Client, field},
     format::{counted, name, number},
-    params::{decoded, link},
+    params::{decoded, link, query},
     problem::{Problem, Result},
     reply::{self, Reply},
     view::{self, form},
@@ -21,6 +21,8 @@ const ITEMS_MAX: usize = 200;
 const LISTED_MAX: usize = 5;
 /// The failures that one step names.
 const NAMED_MAX: usize = 20;
+/// A selection that takes more listings to count has no total.
+const COUNT_LISTINGS_MAX: usize = 10;
 
 /// Encoded, because HTML changes the line breaks of a field. One that ends with a slash is a folder.
 pub(super) fn item(key: &str) -> String {
@@ -84,7 +86,11 @@ impl Selection {
 
     /// The address of the next step, if there is one.
     pub(super) fn continued(&self, action: &str) -> Option<String> {
-        (!self.is_done()).then(|| link(action, &[("index", &self.index.to_string()), ("token", &self.token)]))
+        (!self.is_done()).then(|| self.position(action))
+    }
+
+    pub(super) fn position(&self, action: &str) -> String {
+        link(action, &[("index", &self.index.to_string()), ("token", &self.token)])
     }
 
     /// For a dialog, whose form sends them again.
@@ -127,16 +133,61 @@ impl Selection {
     }
 }
 
+async fn count(visit: &Visit) -> Option<usize> {
+    let (mut selection, mut count) = (Selection::of(visit).ok()?, 0);
+    for _ in 0..COUNT_LISTINGS_MAX {
+        count += selection.next(&visit.client, 1000).await.ok()?.len();
+        if selection.is_done() {
+            return Some(count);
+        }
+    }
+    None
+}
+
+/// The field of a dialog that gives the progress its total, if the selected objects can be counted quickly.
+pub(super) async fn total(visit: &Visit) -> Markup {
+    form::hidden("total", &count(visit).await.unwrap_or(0).to_string())
+}
+
+/// An object whose work takes several steps.
+pub(super) struct Unfinished {
+    /// Encoded fields for the next step.
+    pub(super) carried: String,
+    /// The change that cleans up if the user stops.
+    pub(super) abort: String,
+    pub(super) progress: Markup,
+}
+
 /// The counts of all steps so far, and the failures of this one.
 pub(super) struct Tally {
     done: u64,
     failed: u64,
+    /// As counted before the first step; 0 if it is not known.
+    total: u64,
     named: Vec<(String, String)>,
+    /// Encoded fields for the next step, which may be too long for its address.
+    carried: Vec<String>,
+    pub(super) unfinished: Option<Unfinished>,
 }
 
 impl Tally {
     pub(super) fn of(visit: &Visit) -> Result<Self> {
-        Ok(Self { done: visit.number("done")?, failed: visit.number("failed")?, named: Vec::new() })
+        Ok(Self {
+            done: visit.number("done")?,
+            failed: visit.number("failed")?,
+            total: visit.number("total")?,
+            named: Vec::new(),
+            carried: Vec::new(),
+            unfinished: None,
+        })
+    }
+
+    pub(super) fn carry(&mut self, field: &str, value: &str) {
+        self.carried.push(query(&[(field, value)]));
+    }
+
+    pub(super) fn is_carrying(&self) -> bool {
+        !self.carried.is_empty()
     }
 
     pub(super) fn add(&mut self, done: usize) {
@@ -156,7 +207,13 @@ impl Tally {
         next: Option<String>,
         page: &str,
     ) -> Result<Reply> {
-        let summary = format!("{verb} {}.", counted(self.done, noun));
+        let handled = self.done.saturating_add(self.failed);
+        // Clients can add objects meanwhile, so the work may pass its total.
+        let total = Some(self.total).filter(|total| next.is_some() && handled < *total);
+        let summary = match total {
+            Some(total) => format!("{verb} {} of {}.", number(self.done), counted(total, noun)),
+            None => format!("{verb} {}.", counted(self.done, noun)),
+        };
         if next.is_none() && self.failed == 0 && self.done > 0 {
             return visit.done(page, summary);
         }
@@ -165,10 +222,14 @@ impl Tally {
         });
         // If everything failed, the form stays for another try.
         let has_changed = next.is_some() || self.done > 0 || self.failed == 0;
+        let unfinished = self.unfinished.as_ref();
+        let carried =
+            Vec::from_iter(self.carried.iter().chain(unfinished.map(|of| &of.carried)).cloned()).join("&");
         Ok(reply::markup(html! {
-            div.stack data-changed[has_changed] data-next=[&next] {
+            div.stack data-changed[has_changed] data-next=[&next] data-carried=(carried) data-abort=[unfinished.map(|of| &of.abort)] {
                 @if next.is_some() {
-                    progress aria-label="In progress" {}
+                    @if let Some(unfinished) = unfinished { (unfinished.progress) }
+                    @if unfinished.is_none() || total != Some(1) { progress aria-label="Progress" value=[total.map(|_| handled)] max=[total] {} }
                     p data-stopped={ "Stopped before the end. " (summary) " The step that was running may have added to that." } { (summary) " Closing this dialog stops the work." }
                 } @else if self.failed == 0 {
                     (view::notice("warn", &format!("Nothing changed: no {noun} was found.")))

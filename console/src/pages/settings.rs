@@ -167,13 +167,11 @@ pub(super) async fn general(visit: &Visit) -> Result<Reply> {
     let rates =
         limits::card(visit, ("bucket", visit.get("bucket")), !visit.session.hidden.contains(&"overview"));
     let (stats, versions, cipher, locks, rates) = join5(stats, versions, cipher, locks, rates).await;
-    let delete = form(visit, "bucket-delete", "Delete bucket", visit.s3api("delete-bucket"))
-        .about(format!(
-            "Delete the bucket {} and its settings? It must be empty: use Empty bucket first. Only a bucket that keeps history can be recovered.",
-            visit.get("bucket")
-        ))
-        .permanent(true);
-    let buttons = html! { div.bad { (form::asking(&visit.link("bucket-empty", &["bucket"]), "Empty bucket", "")) } (delete) };
+    let buttons = html! {
+        @for (action, words) in [("bucket-empty", "Empty bucket"), ("bucket-delete", "Delete bucket")] {
+            div.bad { (form::asking(&visit.link(action, &["bucket"]), words, "")) }
+        }
+    };
     let content = html! {
         @if let Ok(stats) = &stats { (usage(visit, stats)) }
         div.columns {

@@ -110,6 +110,12 @@ pub(crate) async fn upload(visit: &Visit, headers: &HeaderMap, body: PageBody) -
     Ok(reply::bytes("text/plain", guard::text(stored.headers(), "etag").to_owned()))
 }
 
+/// The document that completes an upload whose parts are numbered from 1.
+pub(super) fn completion<'a>(etags: impl Iterator<Item = &'a str>) -> String {
+    let parts = html! { @for (index, etag) in etags.enumerate() { Part { PartNumber { (index + 1) } ETag { (etag) } } } };
+    html! { CompleteMultipartUpload { (parts) } }.0
+}
+
 /// Answers `begin` with the id of the upload.
 pub(super) async fn multipart(visit: &Visit, verb: &str) -> Result<Reply> {
     let (request, document) = match (verb, visit.has("upload")) {
@@ -120,22 +126,17 @@ pub(super) async fn multipart(visit: &Visit, verb: &str) -> Result<Reply> {
             {
                 return Err(Problem::new(StatusCode::PRECONDITION_FAILED, "The object already exists."));
             }
-            (with_type(visit, Request::post(visit.object("?uploads")?)), html! {})
+            (with_type(visit, Request::post(visit.object("?uploads")?)), String::new())
         }
-        ("complete", true) => {
-            let parts = html! {
-                @for (index, etag) in visit.params.all("etag").enumerate() { Part { PartNumber { (index + 1) } ETag { (etag) } } }
-            };
-            (
-                unless_present(visit, Request::post(upload_target(visit)?)),
-                html! { CompleteMultipartUpload { (parts) } },
-            )
-        }
+        ("complete", true) => (
+            unless_present(visit, Request::post(upload_target(visit)?)),
+            completion(visit.params.all("etag")),
+        ),
         ("abort", true) => {
             return visit.client.delete(upload_target(visit)?).await.map(|()| reply::bytes("text/plain", ""));
         }
         _ => return Err(Problem::no_such("change")),
     };
-    let root = visit.client.result(request, document.0).await?;
+    let root = visit.client.result(request, document).await?;
     Ok(reply::bytes("text/plain", field(&root, "UploadId").to_owned()))
 }

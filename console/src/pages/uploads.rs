@@ -6,12 +6,16 @@ use crate::{
     format::{iso_time, name, word},
     params::{decoded, link},
     problem::Result,
-    reply::Reply,
-    view::{self, form::Form},
+    reply::{self, Reply},
+    view::{
+        self,
+        form::{self, Form},
+    },
     visit::{Visit, object_path},
 };
+use ashlar_proto::admin as wire;
 use ashlar_s3api::xml::Element;
-use maud::html;
+use maud::{Markup, html};
 
 const PERMANENT: &str =
     "The uploaded parts are deleted permanently, and a program that is still uploading fails.";
@@ -48,14 +52,28 @@ pub(super) async fn page(visit: &Visit) -> Result<Reply> {
             td.buttons { (abort) }
         }
     });
-    let all = Form::new(&action, "Abort all", "").about(PERMANENT).permanent(true);
     let empty = "There are no unfinished uploads. A lifecycle rule can abort future ones automatically.";
     let content = html! {
-        (view::toolbar(crumbs(visit, "Unfinished uploads"), html! { @if listed.child("Upload").is_some() { (all) } }))
+        (view::toolbar(crumbs(visit, "Unfinished uploads"), html! { @if listed.child("Upload").is_some() { div.bad { (form::asking(&action, "Abort all", "")) } } }))
         (view::table("Unfinished uploads", &["^Key", "~By", "^Started", ""], empty, rows))
         @if let Some(next) = continued(&visit.link("uploads", &["bucket"]), &listed) { div.actions { a.button href=(next) { "Next page" } } }
     };
     framed(visit, "Objects", &content)
+}
+
+async fn ask_for_all(visit: &Visit) -> Markup {
+    // As JSON, a key can have any characters, and the AWS CLI does not take it for the name of a file.
+    let command = format!(
+        "{} --output text --query 'Uploads[].[to_string({{Key: Key, UploadId: UploadId}})]' |\n\
+         while read -r upload; do {} --cli-input-json \"$upload\"; done",
+        visit.s3api("list-multipart-uploads"),
+        visit.s3api("abort-multipart-upload")
+    );
+    let stats = visit.client.admin(wire::BucketStatsRequest { bucket: visit.typed("bucket") }).await;
+    Form::new(visit.link("uploads-abort", &["bucket"]), "Abort all", command)
+        .about(PERMANENT)
+        .permanent(true)
+        .dialog([form::hidden("total", &stats.map_or(0, |stats| stats.uploads).to_string())])
 }
 
 /// One upload, or a page of them in each step.
@@ -64,7 +82,9 @@ pub(super) async fn abort(visit: &Visit) -> Result<Reply> {
     let target = |key: &str, id: &str| {
         object_path(&bucket, key).map(|path| format!("{path}?uploadId={}", super::selection::item(id)))
     };
-    if visit.has("upload") {
+    if visit.has("ask") {
+        return Ok(reply::markup(ask_for_all(visit).await));
+    } else if visit.has("upload") {
         visit.client.delete(target(visit.get("key"), visit.get("upload"))?).await?;
         return visit.done(&page, "The upload was aborted.");
     }

@@ -1,6 +1,9 @@
 //! Users and groups.
 
-use super::{access::framed, keys, limits, policies};
+use super::{
+    access::{framed, lockout_warning},
+    keys, limits, policies,
+};
 use crate::{
     format::{name, word},
     params::link,
@@ -16,6 +19,7 @@ use ashlar_proto::admin as wire;
 use maud::{Markup, html};
 
 const PAGE: usize = 100;
+const OWN_USER: &str = "This would lock you out. Ask another administrator, or use the command line.";
 
 pub(super) async fn all(visit: &Visit) -> Result<Reply> {
     let mut users = visit.client.admin(wire::ListUsersRequest::default()).await?.users;
@@ -47,6 +51,7 @@ pub(super) async fn user(visit: &Visit) -> Result<Reply> {
         (visit.client.admin(wire::ListUsersRequest::default()).await?.users, policies::names(visit).await);
     let user =
         users.iter().find(|user| user.id == visit.get("user")).ok_or_else(|| Problem::no_such("user"))?;
+    let is_own = user.id == visit.session.user;
     let button = |title: &'static str| {
         let verb = title.to_lowercase();
         Form::new(
@@ -60,6 +65,7 @@ pub(super) async fn user(visit: &Visit) -> Result<Reply> {
             if title == "Delete" { " That is permanent." } else { "" }
         ))
         .permanent(title == "Delete")
+        .refused((is_own && title != "Enable").then_some(OWN_USER))
     };
     let groups = user.groups.join(", ");
     let head = html! { div.actions { h2 { (name(&user.id)) } (keys::state(user.disabled)) } };
@@ -68,8 +74,8 @@ pub(super) async fn user(visit: &Visit) -> Result<Reply> {
         (view::toolbar(head, buttons))
         (view::facts([("Name", if user.display_name == user.id { "" } else { &user.display_name }), ("Provider", &user.provider), ("Groups", &groups)]))
         div.columns {
-            (keys::of_user(user))
-            (policies::attached(("user", &user.id), &user.policies, &offered))
+            (keys::of_user(visit, user))
+            (policies::attached(("user", &user.id), &user.policies, &offered, &lockout_warning(visit, is_own)))
             (limits::card(visit, ("user", &user.id), true).await)
         }
     };
@@ -79,9 +85,7 @@ pub(super) async fn user(visit: &Visit) -> Result<Reply> {
 pub(super) async fn change_user(visit: &Visit, verb: &str) -> Result<Reply> {
     let id = visit.get("user").to_owned();
     match verb {
-        "disable" | "delete" if id == visit.session.user => Err(Problem::invalid(
-            "This would lock you out. Ask another administrator, or use the command line.",
-        )),
+        "disable" | "delete" if id == visit.session.user => Err(Problem::invalid(OWN_USER)),
         "create" => {
             // For a name that exists, the call would add a key to that user.
             let users = visit.client.admin(wire::ListUsersRequest::default()).await?.users;
@@ -113,13 +117,15 @@ pub(super) async fn change_user(visit: &Visit, verb: &str) -> Result<Reply> {
     }
 }
 
-fn group(group: &wire::UserGroup, offered: &Result<Vec<String>>) -> Markup {
+fn group(visit: &Visit, group: &wire::UserGroup, offered: &Result<Vec<String>>) -> Markup {
+    let warning = lockout_warning(visit, group.members.contains(&visit.session.user));
     let action =
         |verb: &str, user: &str| link(&format!("group-{verb}"), &[("group", &group.name), ("user", user)]);
     let command = |verb: &str| format!("ashlar user group {verb} {}", word(&group.name));
     let remove = |user: &str| {
         Form::new(action("remove", user), "Remove", format!("{} --user {}", command("remove"), word(user)))
             .about(format!("Remove {user} from the group?"))
+            .showing(lockout_warning(visit, user == visit.session.user))
     };
     let members =
         group.members.iter().map(|user| html! { td.long { (name(user)) } td.buttons { (remove(user)) } });
@@ -129,7 +135,7 @@ fn group(group: &wire::UserGroup, offered: &Result<Vec<String>>) -> Markup {
         @if group.disabled {
             (Form::new(action("enable", ""), "Enable group", command("enable")).about("Give its members their rights back?"))
         }
-        (Form::new(action("delete", ""), "Delete group", command("delete")).about("Delete this group? That is permanent.").permanent(true))
+        (Form::new(action("delete", ""), "Delete group", command("delete")).about("Delete this group? That is permanent.").showing(&warning).permanent(true))
     };
     let members = view::table(
         "Members",
@@ -141,7 +147,7 @@ fn group(group: &wire::UserGroup, offered: &Result<Vec<String>>) -> Markup {
         (view::toolbar(html! { h2 { (name(&group.name)) } }, buttons))
         div.columns {
             (card_with("Members", add.fields([form::required("User name", "user", "")]), members))
-            (policies::attached(("group", &group.name), &group.policies, offered))
+            (policies::attached(("group", &group.name), &group.policies, offered, &warning))
         }
     }
 }
@@ -163,7 +169,7 @@ pub(super) async fn groups(visit: &Visit) -> Result<Reply> {
     let create = create.primary().fields([form::required("Group name", "group", "")]);
     let content = html! {
         @if let Some(open) = groups.iter().find(|group| group.name == visit.get("group")) {
-            (group(open, &offered))
+            (group(visit, open, &offered))
         } @else {
             (view::toolbar(html! { p { "A group gives its policies to all its members." } }, create))
             (view::table("Groups", &["Name", "Policies", "#Members"], "There are no groups. Create one for each team.", rows))

@@ -1,9 +1,10 @@
 //! The versions of one object: restoring, undeleting and deleting them.
 
 use super::{
-    copy::copy,
     delete::with_consequence,
     object::{KEPT, command},
+    object_copy::{ObjectCopy, Outcome},
+    selection::Tally,
 };
 use crate::{
     client::field,
@@ -15,7 +16,7 @@ use crate::{
         self, badge,
         form::{self, Form},
     },
-    visit::{Visit, object_path},
+    visit::Visit,
 };
 use ashlar_s3api::xml::Element;
 use http::StatusCode;
@@ -107,14 +108,26 @@ async fn ask(visit: &Visit, verb: &str) -> Result<Form> {
     })
 }
 
+async fn restore(visit: &Visit, page: &str) -> Result<Reply> {
+    let (from, bucket, key) = (visit.object("")?, visit.get("bucket"), visit.get("key"));
+    let (copy, mut tally) =
+        (ObjectCopy { visit, from: &from, bucket, key, replaces: true }, Tally::of(visit)?);
+    match if visit.has("large") { copy.in_parts().await? } else { copy.whole().await? } {
+        Outcome::Copied(_) => return visit.done(page, "The version was restored."),
+        Outcome::NeedsParts => {}
+        Outcome::Partly(unfinished) => tally.unfinished = Some(unfinished),
+    }
+    let next = visit.link("object-restore?large=on", KEPT);
+    tally.reply(visit, ("Restored", "version"), Some(next), page)
+}
+
 pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
     let (key, page) = (visit.get("key"), visit.link("object", &["bucket", "key"]));
     match verb {
-        _ if visit.has("ask") => Ok(reply::markup(ask(visit, verb).await?.dialog([]))),
-        "restore" => {
-            copy(visit, &visit.object("")?, &object_path(&visit.bucket("")?, key)?, true).await?;
-            visit.done(&page, "The version was restored.")
+        _ if visit.has("ask") => {
+            Ok(reply::markup(ask(visit, verb).await?.dialog([form::hidden("total", "1")])))
         }
+        "restore" => restore(visit, &page).await,
         "undelete" => {
             // The version `null` may have become an object since the page was loaded.
             let listed = list(visit).await?;

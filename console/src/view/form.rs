@@ -15,6 +15,10 @@ pub(crate) struct Form {
     title: String,
     opener: (&'static str, &'static str),
     about: Markup,
+    /// The words of the button that closes the dialog.
+    closer: &'static str,
+    /// Why the change is not possible. The dialog then shows nothing else.
+    refusal: Option<&'static str>,
     is_primary: bool,
     is_permanent: bool,
     has_preview: bool,
@@ -30,6 +34,8 @@ impl Form {
             title: button.to_owned(),
             opener: (button, ""),
             about: html! {},
+            closer: "Cancel",
+            refusal: None,
             is_primary: false,
             is_permanent: false,
             has_preview: false,
@@ -51,6 +57,15 @@ impl Form {
 
     pub(crate) fn opener(self, words: &'static str, icon: &'static str) -> Self {
         Self { opener: (words, icon), ..self }
+    }
+
+    /// For a form that changes nothing, so that there is nothing to cancel.
+    pub(crate) fn harmless(self) -> Self {
+        Self { closer: "Close", ..self }
+    }
+
+    pub(crate) fn refused(self, refusal: Option<&'static str>) -> Self {
+        Self { refusal, ..self }
     }
 
     /// Makes it the main action of its page, which adds something.
@@ -81,8 +96,14 @@ impl Form {
 
     /// As the answer to a request, it opens at once.
     pub(crate) fn dialog(&self, fields: impl IntoIterator<Item = Markup>) -> Markup {
-        let close = html! { button type="button" data-close { "Cancel" } };
-        html! { dialog aria-label=(self.title) { h2 { (self.title) } (self.body(fields, close)) } }
+        let close = |words: &str| html! { button type="button" data-close { (words) } };
+        let body = match self.refusal {
+            Some(why) => {
+                html! { div.stack { (super::notice("warn", why)) div.actions.buttons { (close("Close")) } } }
+            }
+            None => self.body(fields, close(self.closer)),
+        };
+        html! { dialog aria-label=(self.title) { h2 { (self.title) } (body) } }
     }
 
     /// For a form that is the purpose of its page.

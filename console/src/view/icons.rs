@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-const ICONS: [(&str, &str); 27] = [
+const ICONS: [(&str, &str); 28] = [
     ("overview", "M4 4h7v9H4zM15 4h5v5h-5zM15 13h5v7h-5zM4 17h7v3H4z"),
     ("bucket", "M4 7c0-4 16-4 16 0s-16 4-16 0l2 11c1 3 11 3 12 0l2-11"),
     ("activity", "M3 12h4l3-8 4 16 3-8h4"),
@@ -18,6 +18,7 @@ const ICONS: [(&str, &str); 27] = [
     ("delete", "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13M10 11v5M14 11v5"),
     ("copy", "M9 9h11v11H9zM5 15H4V4h11v1"),
     ("edit", "M4 20l1-4L16 5l3 3L8 19zM14 7l3 3"),
+    ("menu", "M4 6h16M4 12h16M4 18h16"),
     ("plus", "M12 5v14M5 12h14"),
     ("more", "M4.5 12a.5.5 0 1 0 0-.01zM11.5 12a.5.5 0 1 0 0-.01zM18.5 12a.5.5 0 1 0 0-.01z"),
     ("search", "M17 10.5a6.5 6.5 0 1 0-13 0 6.5 6.5 0 0 0 13 0zM15.5 15.5L20 20"),
