@@ -22,7 +22,7 @@ NEXT_KEY = """element => {
     if (!element.isConnected) return "replaced";
     let next = element;
     for (let inner = element, outer; (outer = inner.parentElement); inner = outer) {
-        if (outer.matches("[popover]:not(:popover-open)")) next = outer.previousElementSibling;
+        if (outer.matches("[popover]") && !outer.checkVisibility()) next = outer.previousElementSibling;
         if (outer.matches("details:not([open])") && !inner.matches("summary")) next = outer.firstElementChild;
     }
     if (next === document.activeElement) return next === element ? "arrived" : "Enter";
@@ -196,6 +196,11 @@ class Person:
         with self.page.expect_download() as download:
             self.page.keyboard.press("Enter")
         return download.value.path()
+
+    def post(self, change, form=None):
+        """Sends a form as the page's script would."""
+        token = self.page.evaluate("localStorage['token /']")
+        return self.page.request.post(change, form=form, headers={"x-token": token})
 
     def rows(self):
         return self.page.locator("td .entry").all_inner_texts()

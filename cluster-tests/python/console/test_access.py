@@ -5,6 +5,8 @@ import pytest
 from harness.s3 import ROOT_KEYS, keys_of, policy
 from identity.providers import PASSWORD, Oidc, directory
 
+pytestmark = pytest.mark.release(part="console")
+
 
 def test_users(cluster):
     cluster.bucket("reports")
@@ -23,7 +25,9 @@ def test_users(cluster):
             ("Disable", None, "would lock you out"),
             ("Delete", ROOT_KEYS[0], "signed in with"),
         ):
-            root.submit(button, row=row, sees=refusal)
+            root.ask(button, row)
+            root.sees(refusal)
+            assert root.page.locator("dialog button").all_inner_texts() == ["Close"]
             root.close()
         root.follow("Users", "ben")
         root.ask("Add key")
@@ -50,12 +54,21 @@ def test_users(cluster):
         assert root.command() == "ashlar policy explain --user ben s3:GetObject reports/a/key"
         root.follow("Audit log")
         root.inspect("audit")
+        root.page.set_viewport_size({"width": 390, "height": 720})
+        for one_line, height_max in (("header", 60), ("td time:visible", 25)):
+            assert root.page.locator(one_line).first.bounding_box()["height"] < height_max
+        root.reach(root.control("link", "Jobs"))
+        root.inspect("navigation")
+        root.page.keyboard.press("Escape")
         root.submit("Filter", {"By": "root", "Contains": "added ben", "Show": "changes"})
         assert root.page.locator("td summary").all_inner_texts() == ["root added ben to the group staff."]
         root.submit("Sign out")
 
         ben = root
-        ben.sign_in(keys, sees="of-ben")
+        ben.sign_in((keys[0], "wrong"), sees="is wrong")
+        ben.submit("Sign in", {"Secret key": keys[1]}, sees="of-ben")
+        ben.submit("Open by name", {"Bucket name": "of-bem"}, sees="There is no bucket of-bem.")
+        ben.close()
         assert ben.page.locator("header nav a").all_inner_texts() == ["Buckets", "Access"]
         assert ben.open("users").status == 403
         ben.follow("Access")
@@ -85,13 +98,20 @@ def test_an_administrator_sees_all_buckets_but_not_their_objects(cluster):
         root.sees("2.0 KiB of 1.0 MiB")
 
 
-@pytest.mark.release(part="console")
-def test_a_service_account_does_not_delete_the_only_key_of_its_user(cluster):
+def test_administrators_do_not_lock_themselves_out(cluster):
     own = keys_of(cluster.cli("user", "create", "chief"))
     cluster.cli("policy", "attach", "admin", "--user", "chief")
     with cluster.person(keys_of(cluster.cli("service-account", "create", "--user", "chief"))) as chief:
         chief.open("user?user=chief")
-        chief.submit("Delete", row=own[0], sees="This is your only key")
+        chief.ask("Delete", row=own[0])
+        chief.sees("This is your only key")
+        chief.inspect("own-key")
+        chief.close()
+        for change in (f"key-delete?user=chief&key={own[0]}", "user-disable?user=chief"):
+            assert "lock you out" in chief.post(change).text()
+        chief.ask("Detach")
+        chief.sees("This changes your own rights")
+        chief.inspect("own-policy")
 
 
 def test_revocations_end_a_session(cluster):
@@ -107,7 +127,6 @@ def test_revocations_end_a_session(cluster):
             ann.sees("Your session has ended.")
 
 
-@pytest.mark.release(part="console")
 def test_directory(new_cluster):
     cluster = new_cluster()
     with directory(cluster), cluster.person(keys=None) as ann:
@@ -116,7 +135,6 @@ def test_directory(new_cluster):
         ann.submit("Create bucket", {"Bucket name": "of-ann"}, sees="The bucket was created.")
 
 
-@pytest.mark.release(part="console")
 def test_openid(new_cluster):
     cluster = new_cluster()
     oidc = Oidc(cluster, cluster.console())
@@ -135,7 +153,6 @@ def test_openid(new_cluster):
             ann.sees("begun in another browser")
 
 
-@pytest.mark.release(part="console")
 def test_attempts(new_cluster):
     cluster = new_cluster()
     keys = keys_of(cluster.cli("user", "create", "guessed"))

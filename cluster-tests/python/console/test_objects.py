@@ -2,6 +2,7 @@
 
 import io
 import os
+import re
 import tarfile
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -11,6 +12,8 @@ import pytest
 from bench.goals import Figure
 from harness.s3 import error
 from harness.wait import until
+
+pytestmark = pytest.mark.release(part="console")
 
 MANY_KEYS = 1_000_000
 MANY_BUCKETS = 10_000
@@ -40,14 +43,21 @@ def test_files(cluster):
         ann.choose("Upload a folder", cluster.folder / "trip")
         ann.sees("Uploaded 0 of 2 files.")
         assert s3.get_object(**note)["Body"].read() == b"first text"
+        assert page.locator("#failures .notice").count() == 1
+        ann.inspect("upload-failed")
+        ann.press("Close")
+        assert not page.locator("#uploading").is_visible()
 
         ann.follow("trip/")
         ann.inspect("objects")
         ann.fill({"Replace existing objects": True})
+        assert page.locator(".menu:popover-open").bounding_box()["width"] < 360
+        ann.inspect("upload-menu")
         ann.choose("Upload files", cluster.folder / note["Key"])
         ann.sees("Uploaded 1 of 1 file.")
         ann.follow("a b+é%41.txt")
         ann.sees("second text")
+        assert re.search(r"Modified\s+[\d-]{10} [\d:]{8} UTC", page.inner_text("dl"))
         ann.submit("Set tag", {"Tag name": "place", "Tag value": "sea"})
         assert s3.get_object_tagging(**note)["TagSet"] == [{"Key": "place", "Value": "sea"}]
         ann.submit("Share", sees="Anybody with this link")
@@ -56,6 +66,8 @@ def test_files(cluster):
         with urllib.request.urlopen(page.evaluate("navigator.clipboard.readText()")) as shared:
             assert shared.read() == b"second text"
         assert ann.command().startswith(f"aws --endpoint-url {cluster.url()} s3 presign ")
+        assert page.inner_text("dialog [data-close]") == "Close"
+        ann.inspect("share")
         ann.close()
         ann.submit("Restore this version", sees="first text")
         assert s3.get_object(**note)["Body"].read() == b"first text"
@@ -84,9 +96,14 @@ def test_deleted_objects_are_paged_by_key(cluster):
     with cluster.person() as ann:
         ann.open("objects?bucket=busy&deleted=on")
         assert ann.rows() == ["a", "b", "c"]
+        ann.press("More actions")
+        menu = ann.page.locator(".menu:popover-open")
+        until("its first place", lambda: menu.evaluate("menu => menu.style.top"))
+        ann.page.evaluate("document.body.style.minHeight = '200vh'; scrollTo(0, 60)")
+        gap = "menu => menu.getBoundingClientRect().top - menu.previousElementSibling.getBoundingClientRect().bottom"
+        until("the menu below its button", lambda: round(menu.evaluate(gap)), equals=4)
 
 
-@pytest.mark.release(part="console")
 def test_retention_and_legal_hold(cluster):
     s3, where = cluster.s3(), {"Bucket": "evidence", "Key": "file"}
     s3.create_bucket(Bucket="evidence", ObjectLockEnabledForBucket=True)
@@ -103,7 +120,6 @@ def test_retention_and_legal_hold(cluster):
         ann.submit("Release legal hold", sees="There is no legal hold.")
 
 
-@pytest.mark.release(part="console")
 def test_a_video_plays_and_an_upload_shows_its_speed(cluster):
     record = """async () => {
         const canvas = Object.assign(document.createElement("canvas"), {width: 64, height: 48});
@@ -133,7 +149,6 @@ def test_a_video_plays_and_an_upload_shows_its_speed(cluster):
         ann.sees("Uploaded 1 of 1 file.")
 
 
-@pytest.mark.release(part="console")
 @pytest.mark.timed
 def test_million_keys(new_cluster, check_figures):
     cluster = new_cluster(nodes=1, drives=4, capacity="4 GiB")

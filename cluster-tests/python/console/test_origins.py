@@ -34,6 +34,7 @@ def test_objects_never_run(cluster):
         assert ann.page.evaluate("localStorage.ran") is None
 
 
+@pytest.mark.release(part="console")
 def test_other_ports(cluster):
     """A page from the S3 port sends the console's cookie, because cookies ignore ports."""
     s3, target = cluster.s3(), f"{cluster.console()}bucket-create?bucket=forged"
@@ -80,6 +81,7 @@ def test_the_cookie_alone_reads_nothing(cluster):
         ann.sees("Sign in with a key")
 
 
+@pytest.mark.release(part="console")
 def test_signature_errors_do_not_reveal_the_cookie(cluster):
     s3, where = cluster.s3(config=Config(signature_version="s3v4")), {"Bucket": "curious", "Key": "page"}
     s3.create_bucket(Bucket="curious")

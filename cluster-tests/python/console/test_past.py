@@ -31,7 +31,10 @@ def test_the_past_is_read_and_restored(cluster):
     cluster.bucket("diary")
     s3.put_object(Bucket="diary", Key="note", Body=b"first")
     with cluster.person() as ann:
-        ann.open("history?bucket=diary")
+        ann.open("deleted?bucket=diary")
+        ann.sees("This bucket keeps no history")
+        ann.inspect("deleted-off")
+        ann.follow("Set up history")
         ann.submit("Turn on history", sees="7 days")
         ann.submit("Take snapshot", {"Name: lower-case letters and digits": "monday"})
         before = next_second()
@@ -78,9 +81,13 @@ def test_a_deleted_bucket_is_recovered(cluster):
     cluster.bucket("lost")
     cluster.cli("bucket", "history", "lost", "--keep", "1d")
     s3.delete_object(Bucket="lost", Key="a/key")
-    s3.delete_bucket(Bucket="lost")
     with cluster.person() as ann:
-        ann.follow("Buckets", "Deleted buckets")
+        ann.open("settings?bucket=lost")
+        ann.ask("Delete bucket")
+        ann.sees("it can be recovered under Deleted buckets for 24 hours")
+        assert ann.page.locator("dialog .danger").count() == 0
+        ann.submit("Delete bucket")
+        ann.follow("Deleted buckets")
         ann.inspect("recoverable")
         ann.submit("Recover", {"Bucket name": "found"})
         ann.submit("Restore", row="a/key", sees="Restored 1, removed 0")

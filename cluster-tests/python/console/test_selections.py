@@ -1,12 +1,17 @@
 """Work on several objects: folders, ZIP files, copies, deletes and unfinished uploads."""
 
+import html
 import os
+import re
+import urllib.parse
 import zipfile
 
 import pytest
 
 from features.calls import EXTRACT, tar
 from harness.s3 import keys_of, policy
+
+pytestmark = pytest.mark.release(part="console")
 
 ODD = ["odd/../up", "odd/a\nb", "odd/ <&> é+%41 ", "odd/\x01"]
 
@@ -37,7 +42,9 @@ def test_a_selection_is_downloaded_renamed_and_deleted(cluster):
             ann.press("Size")
             assert ann.rows() == ["docs/", "odd/", *order]
         top = ann.page.locator("table").bounding_box()["y"]
-        ann.select("docs/", "odd/", "two")
+        ann.page.get_by_label("Select docs/").click()
+        ann.page.get_by_label("Select two").click(modifiers=["Shift"])
+        ann.sees("3 selected")
         assert ann.page.locator("table").bounding_box()["y"] == top
         ann.inspect("selection")
         ann.ask("Download as ZIP")
@@ -57,6 +64,9 @@ def test_a_selection_is_downloaded_renamed_and_deleted(cluster):
         assert (moved["ServerSideEncryption"], moved["TagCount"], moved["ContentType"]) == ("AES256", 1, "a/b")
         ann.select("one")
         ann.submit("Rename or move", {"New path": "two"}, sees="The destination exists.")
+        for replaces in (True, False):
+            ann.fill({"Replace existing objects": replaces})
+            assert ann.page.locator("dialog .primary.danger").count() == replaces
         ann.submit("Rename", {"New path": "/two"}, sees="without a slash at its beginning")
         ann.close()
         assert [s3.get_object(Bucket="work", Key=key)["Body"].read() for key in ("new/one", "two")] == [b"1", b"22"]
@@ -72,7 +82,6 @@ def test_a_selection_is_downloaded_renamed_and_deleted(cluster):
         assert keys(s3, "work") == ["docs/inner/empty", "docs/large"]
 
 
-@pytest.mark.release(part="console")
 def test_long_work_takes_steps_and_names_its_failures(cluster):
     s3 = fill(cluster, "long", {"many/kept": b"secret"})
     add_many(s3, "long", 2100)
@@ -87,7 +96,7 @@ def test_long_work_takes_steps_and_names_its_failures(cluster):
         ann.ask("Download as ZIP")
         with zipfile.ZipFile(ann.download(ann.control("button", "Download"))) as archive:
             assert (len(archive.namelist()), archive.read("NOT-INCLUDED.txt")) == (2101, b"many/kept: AccessDenied\n")
-        ann.submit("Copy to", {"New path": "copy"}, sees="Closing this dialog stops the work.")
+        ann.submit("Copy to", {"New path": "copy"}, sees=" of 2,101 objects. Closing this dialog stops the work.")
         ann.close()
         ann.sees("Stopped before the end. Copied")
         assert 0 < sum(key.startswith("copy/") for key in keys(s3, "long")) < 2100
@@ -98,7 +107,6 @@ def test_long_work_takes_steps_and_names_its_failures(cluster):
         assert [key for key in keys(s3, "long") if key.startswith("many/")] == ["many/kept"]
 
 
-@pytest.mark.release(part="console")
 def test_a_bucket_is_emptied(cluster):
     s3 = fill(cluster, "doomed", {"many/0": b"null"})
     s3.put_bucket_versioning(Bucket="doomed", VersioningConfiguration={"Status": "Enabled"})
@@ -114,16 +122,19 @@ def test_a_bucket_is_emptied(cluster):
         ann.follow("Unfinished uploads")
         ann.inspect("uploads")
         ann.submit("Abort", row="second a+b")
+        ann.ask("Abort all")
+        assert "abort-multipart-upload --bucket doomed" in ann.command()
         ann.submit("Abort all", sees="Aborted 2 uploads.")
         ann.follow("Settings")
         ann.submit("Empty bucket", {"Type the name of the bucket": "other"}, sees="Type doomed to confirm.")
-        ann.submit("Empty bucket", {"Type the name of the bucket": "doomed"}, sees="Closing this dialog stops")
+        assert "delete-objects --bucket doomed" in ann.command()
+        ann.inspect("empty-bucket")
+        ann.submit("Empty bucket", {"Type the name of the bucket": "doomed"}, sees=" of 13,003 versions.")
         ann.sees("Deleted 13,003 versions.")
         ann.submit("Empty bucket", {"Type the name of the bucket": "doomed"}, sees="Nothing changed")
     s3.delete_bucket(Bucket="doomed")
 
 
-@pytest.mark.release(part="console")
 def test_a_move_loses_no_selected_object(cluster):
     bodies = {"d/": b"content", "p/p/x": b"inner", "p/x": b"outer"}
     s3 = fill(cluster, "nested", bodies)
@@ -137,3 +148,29 @@ def test_a_move_loses_no_selected_object(cluster):
         ann.submit("Rename or move", fields, sees="Its new name is part of the selection.")
     found = {key: s3.get_object(Bucket="nested", Key=key)["Body"].read() for key in keys(s3, "nested")}
     assert found == {"d/": b"content", "p/p/x": b"inner", "x": b"outer"}
+
+
+def test_a_rename_in_parts_keeps_all_of_an_object(cluster):
+    """Only objects over 5 GiB get into the field `large` by themselves."""
+    s3, body = fill(cluster, "parts", {"taken": b"old"}), os.urandom(1 << 20) * 64 + b"second part"
+    kept = {"ContentType": "a/b", "CacheControl": "no-cache", "Metadata": {"a": "b"}, "ServerSideEncryption": "AES256"}
+    s3.put_object(Bucket="parts", Key="a b", Body=body, Tagging="k%20l=v%2Bw", **kept)
+
+    def step(to, carried="large=a b"):
+        form = {"item": "a b", "into": "parts", "to": to} | dict(urllib.parse.parse_qsl(carried))
+        answer = ann.post("objects-rename?bucket=parts&index=1", form).text()
+        found = re.search('data-carried="([^"]+)"', answer)
+        return html.unescape(found[1]) if found else answer
+
+    with cluster.person() as ann:
+        assert "The destination exists." in step("taken")
+        begun = step("overtaken")
+        s3.put_object(Bucket="parts", Key="overtaken", Body=b"newer")
+        assert "1 failed." in step("overtaken", begun)
+        assert step("moved", step("moved")) == ""
+    assert keys(s3, "parts") == ["moved", "overtaken", "taken"]
+    assert "Uploads" not in s3.list_multipart_uploads(Bucket="parts")
+    moved = s3.get_object(Bucket="parts", Key="moved")
+    assert ({name: moved[name] for name in kept}, moved["ETag"][-3:]) == (kept, '-2"')
+    assert moved["Body"].read() == body
+    assert s3.get_object_tagging(Bucket="parts", Key="moved")["TagSet"] == [{"Key": "k l", "Value": "v+w"}]

@@ -49,6 +49,7 @@ def test_settings(cluster):
         assert lock["Rule"]["DefaultRetention"] == {"Mode": "GOVERNANCE", "Days": 2}
         ann.inspect("settings")
         ann.submit("Delete bucket", sees="not empty")
+        ann.sees("This is permanent. It cannot be undone.")
         ann.close()
 
         ann.follow("Policy and website")
