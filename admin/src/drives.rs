@@ -59,8 +59,10 @@ pub(crate) async fn retire(admin: &Admin, request: wire::RetireRequest) -> Resul
     let few = domains::too_few(&running.map.borrow(), Some(NodeId(node)).filter(|_| step != Step::Keep));
     let down = awaited_drives(running, &running.map.borrow()).filter(|_| step == Step::Drain);
     let wait = down.map(|drives| format!("the drain may have to wait for {drives}"));
+    let unchanged = cost.was_out.then(|| "it is already out of the cluster; nothing changes".to_owned());
     Ok(wire::RetireReply {
-        warnings: few.into_iter().chain(wait).collect(),
+        warnings: unchanged.into_iter().chain(few).chain(wait).collect(),
+        was_out: cost.was_out,
         objects_at_risk: cost.risk.objects,
         old_copies_at_risk: cost.risk.old_copies,
         risk_unknown: cost.risk.unknown.unwrap_or_default(),

@@ -6,6 +6,7 @@
 mod apply;
 mod backup;
 mod buckets;
+mod ca;
 mod cluster;
 mod domains;
 mod drives;

@@ -4,7 +4,7 @@
 //! `s3api` has already checked the method's right.
 
 use crate::{
-    Admin, apply, buckets, cluster, domains, drives, explain, groups, jobs, key_use, limits, objects,
+    Admin, apply, buckets, ca, cluster, domains, drives, explain, groups, jobs, key_use, limits, objects,
     pages::Paged, plan, ranges, refused, remotes::unusable, restripe, settings, status::status, upgrade,
 };
 use ashlar_catalog::ask;
@@ -58,6 +58,17 @@ impl Admin {
             return Err(Status::permission_denied(
                 "a session or an expiring service account cannot obtain keys, which would outlive it: use the \
                  user's own key or login",
+            ));
+        }
+        if method.is_socket_only && self.signer.is_some() {
+            return Err(Status::permission_denied(
+                "this command works only on a node's admin socket: run it on the node, without --endpoint",
+            ));
+        }
+        if method.reveals_ca_key && self.signer.is_some() && self.running()?.renewal.current().guards_key() {
+            return Err(Status::permission_denied(
+                "this command reveals the new CA's key, so it works only on a node's admin socket until \
+                 `ashlar cluster replace-ca confirm`",
             ));
         }
         if let Some(feature) = method.needs {
@@ -135,6 +146,7 @@ handlers! { |admin, request|
     JoinRequest => cluster::join(admin, request).await,
     BootstrapRequest => cluster::bootstrap(admin, request).await,
     TokenRequest => admin.token().await,
+    ReplaceCaRequest => ca::replace(admin.running()?, request).await,
     StatusRequest => Ok(status(&*admin.host)),
     ExplainRequest => explain::answer(admin, request).await,
     GroupsRequest => Ok(groups::groups(admin.running()?).await),
@@ -157,7 +169,11 @@ handlers! { |admin, request|
     CheckDriveRequest => admin.check_drive(request).await,
     MaintenanceRequest => cluster::maintenance(admin, request).await,
     BackupMetadataRequest => admin.backup_metadata(request).await,
-    ReceiveBackupRequest => admin.receive_backup(request).await,
+    ReceiveBackupRequest => {
+        let piece = admin.receive_backup(request).await?;
+        // A replacement of the CA may have begun while the call waited for this piece.
+        admin.check_rule(&Self::RULE).map(|()| piece)
+    },
     SetRecoveryKeyRequest => admin.set_recovery_key(request).await,
     ListBucketsRequest => request.page(admin.list_buckets(&request).await?),
     CreateBucketRequest => buckets::create_bucket(admin, request).await,

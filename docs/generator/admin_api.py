@@ -24,6 +24,8 @@ OPTIONS = {
     "covered_by": "An Allow or Deny of `admin:{}` applies to it too.",
     "denied_with": "A Deny of `admin:{}` applies to it too.",
     "issues_keys": "Refused to sessions and expiring service accounts, except for a login without a policy.",
+    "is_socket_only": "Works only on the admin socket.",
+    "reveals_ca_key": "Works only on the admin socket until a replacement of the CA is confirmed.",
     "is_list": "Returns pages.",
 }
 

@@ -3,6 +3,7 @@
 pub mod added_drives;
 pub mod address;
 pub mod age;
+pub mod ca;
 pub mod capacity;
 pub mod classes;
 pub mod credentials;

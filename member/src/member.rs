@@ -6,7 +6,7 @@
 
 use crate::{
     cluster::{
-        age, capacity, earlier_policies::EarlierPolicies, identity::Identity, inline, roster::Roster,
+        age, ca, capacity, earlier_policies::EarlierPolicies, identity::Identity, inline, roster::Roster,
         upkeep::ClusterSettings,
     },
     config::Times,
@@ -65,6 +65,7 @@ pub struct Member {
     pub store: ObjectStore,
     pub peers: Peers,
     pub renewal: Arc<Renewal>,
+    pub(crate) ca_tokens: ca::Tokens,
     pub earlier_policies: Arc<EarlierPolicies>,
     pub times: Times,
     /// The cluster settings that are not in the map.

@@ -8,12 +8,17 @@
 mod authority;
 mod file;
 mod metrics;
+mod replacement;
 
 pub use authority::{Authority, Issued, NodeKey};
-pub use file::Certificates;
+pub use file::{Certificates, Replacement};
+pub use replacement::{Claim, Offer, Stage, StepError};
 
 use ashlar_rpc::{CredentialError, Credentials, RpcIdentity};
-use ashlar_runtime::Env;
+use ashlar_runtime::{
+    Env,
+    sync::{Mutex, lock},
+};
 use ashlar_types::{ClusterId, NodeId, Timestamp};
 use std::{
     io,
@@ -58,18 +63,42 @@ pub enum TlsError {
 impl Certificates {
     /// Creates the authority of a new cluster and the certificate of its first node.
     pub fn first(env: &Env, cluster: ClusterId, node: NodeId) -> Result<Self, TlsError> {
-        let now = env.clock.wall();
-        let authority = Authority::make(&*env.rng, cluster, now)?;
-        let key = NodeKey::generate(&*env.rng)?;
-        let issued = authority.issue(node, key.public(), now, LIFE)?;
-        Ok(Self { authority, key, issued })
+        let authority = Authority::make(&*env.rng, cluster, env.clock.wall())?;
+        Self::issue(env, node, authority, Replacement::default())
     }
 
-    /// Whether both certificates are undamaged and belong to their keys.
+    /// A new key for a node, with a certificate of each CA that it trusts.
+    pub fn issue(
+        env: &Env,
+        node: NodeId,
+        authority: Authority,
+        mut replacement: Replacement,
+    ) -> Result<Self, TlsError> {
+        let (key, now) = (NodeKey::generate(&*env.rng)?, env.clock.wall());
+        let issued = authority.issue(node, key.public(), now, LIFE)?;
+        if let Some((previous, certificate)) = &mut replacement.previous {
+            *certificate = previous.issue(node, key.public(), now, LIFE)?.certificate;
+        }
+        Ok(Self { authority, key, issued, replacement })
+    }
+
+    /// The same CAs, with a new key for this node or another one.
+    pub fn reissue(&self, env: &Env, node: NodeId) -> Result<Self, TlsError> {
+        Self::issue(env, node, self.authority.clone(), self.replacement.clone())
+    }
+
+    /// Whether all certificates are undamaged and belong to their keys.
     pub fn is_intact(&self) -> bool {
-        let authority = &self.authority;
-        authority.has_issued(authority.certificate(), authority.key())
-            && authority.has_issued(&self.issued.certificate, &self.key)
+        let is_intact = |authority: &Authority, certificate: &[u8]| {
+            authority.has_issued(authority.certificate(), authority.key())
+                && authority.has_issued(certificate, &self.key)
+        };
+        is_intact(&self.authority, &self.issued.certificate)
+            && self
+                .replacement
+                .previous
+                .iter()
+                .all(|(previous, certificate)| is_intact(previous, certificate))
     }
 
     pub fn credentials(&self) -> Credentials {
@@ -94,16 +123,6 @@ impl Certificates {
     /// The state reported to other nodes.
     pub fn outlook(&self, now: Timestamp) -> CertExpiry {
         CertExpiry { expires: self.issued.expires, overdue: now >= self.due().plus(OVERDUE_AFTER) }
-    }
-
-    /// A new key and a new certificate, durable on return.
-    pub fn renewed(&self, env: &Env, node: NodeId, data_dir: &Path) -> Result<Self, TlsError> {
-        let key = NodeKey::generate(&*env.rng)?;
-        let issued = self.authority.issue(node, key.public(), env.clock.wall(), LIFE)?;
-        let renewed = Self { authority: self.authority.clone(), key, issued };
-        renewed.store(&*env.disk, data_dir)?;
-        tracing::info!(expires = %renewed.issued.expires.0, "certificate renewed");
-        Ok(renewed)
     }
 }
 
@@ -133,6 +152,8 @@ pub struct Renewal {
     identity: RpcIdentity,
     node: NodeId,
     current: tokio::sync::watch::Sender<Arc<Certificates>>,
+    /// Held during a change, so that a renewal cannot undo a step of a replacement.
+    changing: Mutex<()>,
 }
 
 impl Renewal {
@@ -151,6 +172,7 @@ impl Renewal {
             identity: identity.clone(),
             node,
             current: tokio::sync::watch::Sender::new(Arc::new(loaded)),
+            changing: Mutex::default(),
         };
         if !renewal.renew_if_due()? {
             renewal.install(&renewal.current())?;
@@ -161,9 +183,30 @@ impl Renewal {
     /// Installs the certificates for new connections, unless this node does not use TLS.
     fn install(&self, certificates: &Certificates) -> Result<(), TlsError> {
         if self.identity.is_secured() {
-            self.identity.install(&certificates.credentials())?;
+            let previous = certificates.replacement.previous.as_ref().map(|(authority, certificate)| {
+                let (authority, certificate) = (authority.certificate().to_vec(), certificate.clone());
+                Credentials { authority, certificate, key: certificates.key.pkcs8() }
+            });
+            self.identity.install_beside(&certificates.credentials(), previous.as_ref())?;
         }
         Ok(())
+    }
+
+    /// Stores and uses what `change` makes of the current certificates. Returns whether it made any.
+    pub(crate) fn change<E: From<TlsError>>(
+        &self,
+        change: impl FnOnce(&Certificates) -> Result<Option<Certificates>, E>,
+    ) -> Result<bool, E> {
+        let _changing = lock(&self.changing);
+        let Some(changed) = change(&self.current())? else { return Ok(false) };
+        changed.store(&*self.env.disk, &self.data_dir)?;
+        self.install(&changed)?;
+        self.current.send_replace(Arc::new(changed));
+        Ok(true)
+    }
+
+    pub(crate) fn watch(&self) -> tokio::sync::watch::Receiver<Arc<Certificates>> {
+        self.current.subscribe()
     }
 
     pub fn current(&self) -> Arc<Certificates> {
@@ -181,14 +224,13 @@ impl Renewal {
 
     /// Whether it was due.
     pub fn renew_if_due(&self) -> Result<bool, TlsError> {
-        let current = self.current();
-        if !current.is_due(self.env.clock.wall()) {
-            return Ok(false);
+        let was_due = self.change(|current| {
+            current.is_due(self.env.clock.wall()).then(|| current.reissue(&self.env, self.node)).transpose()
+        })?;
+        if was_due {
+            tracing::info!(expires = %self.outlook().expires.0, "certificate renewed");
         }
-        let renewed = current.renewed(&self.env, self.node, &self.data_dir)?;
-        self.install(&renewed)?;
-        self.current.send_replace(Arc::new(renewed));
-        Ok(true)
+        Ok(was_due)
     }
 
     /// Runs until the task is aborted.
@@ -262,8 +304,8 @@ mod tests {
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
 
         let text = std::fs::read_to_string(&path).unwrap();
-        std::fs::write(&path, text.replace("\"format_version\": 1", "\"format_version\": 2")).unwrap();
-        assert!(matches!(load(), Err(TlsError::Newer { found: 2, .. })));
+        std::fs::write(&path, text.replace("\"format_version\": 1", "\"format_version\": 3")).unwrap();
+        assert!(matches!(load(), Err(TlsError::Newer { found: 3, .. })));
         for damaged in
             [text.replace("\"node_key\": \"", "\"node_key\": \"!"), text[..text.len() / 2].to_owned()]
         {

@@ -68,7 +68,7 @@ use tokio::sync::watch;
 
 pub use self::controller::{ControllerSettings, views::NodeReport};
 pub use self::digests::DigestSettings;
-pub use self::peer::newest_map;
+pub use self::peer::{is_open_to_removed, newest_map};
 pub use crate::raft::{
     RaftSettings,
     clock::ClockSettings,

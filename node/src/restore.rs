@@ -8,6 +8,7 @@ pub mod from_drives;
 mod identity;
 mod shards;
 
+pub use identity::{RESTORED_CA, ca_warning};
 pub use shards::{Collected, collect};
 
 use ashlar_gateway::audit::{AuditLog, OPERATOR};

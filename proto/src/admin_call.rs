@@ -22,6 +22,8 @@ pub struct Method {
     pub has_passphrase: bool,
     pub is_list: bool,
     pub issues_keys: bool,
+    pub is_socket_only: bool,
+    pub reveals_ca_key: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

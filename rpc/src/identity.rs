@@ -85,9 +85,19 @@ impl RpcIdentity {
 
     /// The certificate that new connections use from now on; it must name this node, whose identity is settled.
     pub fn install(&self, credentials: &Credentials) -> Result<(), CredentialError> {
+        self.install_beside(credentials, None)
+    }
+
+    /// The same, and `previous` stays valid: a certificate for the same key from the CA that is being replaced.
+    /// Connections that depend on any other CA are closed.
+    pub fn install_beside(
+        &self,
+        credentials: &Credentials,
+        previous: Option<&Credentials>,
+    ) -> Result<(), CredentialError> {
         let tls = self.0.tls.as_ref().ok_or(CredentialError::Plain)?;
         let known = self.0.known.get().ok_or(CredentialError::Unformed)?;
-        tls.install(known.cluster, known.node, credentials)
+        tls.install(known.cluster, known.node, credentials, previous)
     }
 
     pub fn is_secured(&self) -> bool {

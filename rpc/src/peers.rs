@@ -358,8 +358,11 @@ impl Peers {
         Stamp(self.0.clone())
     }
 
-    /// Forgets the connections to an address that nobody uses any more.
+    /// Later calls to this address use new connections. Calls in flight continue.
     pub fn forget(&self, address: &str) {
+        if let Some(pool) = self.0.payloads.get() {
+            pool.forget(address);
+        }
         self.0.channels.write().retain(|(known, _), _| known != address);
         self.0.links.write().retain(|(known, _), _| *known.address != *address);
     }

@@ -1,7 +1,7 @@
 //! Which service answers a call, and who may call it.
 
 use crate::{
-    CallHandler, MAX_MESSAGE_BYTES, MapEpochs, RpcIdentity,
+    CallHandler, MAX_MESSAGE_BYTES, MapEpochs, Removed, RpcIdentity,
     call::{CallTable, server::CallServer},
     deadline::{TIMEOUT_HEADER, parse},
     epochs::{EPOCH_HEADER, behind},
@@ -35,6 +35,7 @@ pub struct Routes {
     services: Arc<BTreeMap<&'static str, Route>>,
     calls: CallTable,
     pub(crate) payloads: Option<Capacity>,
+    removed: Option<Removed>,
 }
 
 /// What a call finds on the node that it reaches.
@@ -127,6 +128,12 @@ impl Routes {
         Self { payloads: Some(Capacity::new(connections)), ..self }
     }
 
+    /// Refuses the calls of removed nodes, also on connections that they had before.
+    #[must_use]
+    pub fn refuse(self, removed: Removed) -> Self {
+        Self { removed: Some(removed), ..self }
+    }
+
     /// The services and small calls of both.
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {
@@ -134,6 +141,7 @@ impl Routes {
         Arc::make_mut(&mut self.services).extend(services);
         self.calls.extend(&other.calls);
         self.payloads = self.payloads.or(other.payloads);
+        self.removed = self.removed.or(other.removed);
         self
     }
 
@@ -171,18 +179,23 @@ impl Routes {
             None if service == CALLS => Access::Members,
             None => return Status::unimplemented("no such service").into_http(),
         };
-        if let Err(reason) = admit(&host.identity, access, proven, request.headers()) {
+        let caller = header(request.headers(), NODE_HEADER).map(Caller);
+        let epoch = header(request.headers(), EPOCH_HEADER).map_or(MapEpoch(0), MapEpoch);
+        // The stream of small calls is admitted, and each of its calls is checked.
+        let removed = self.removed.as_ref().filter(|_| route.is_some());
+        let admitted = admit(&host.identity, access, proven, request.headers())
+            .and_then(|()| removed.map_or(Ok(()), |removed| removed.check(caller, epoch, None)));
+        if let Err(reason) = admitted {
             host.refusals.told_to(&told_apart(peer, request.headers()), &reason);
             let mut refusal = Status::failed_precondition(reason).into_http();
             refusal.headers_mut().insert(REFUSED_HEADER, HeaderValue::from_static("1"));
             return refusal;
         }
-        if let Some(caller) = header::<NodeId>(request.headers(), NODE_HEADER) {
-            request.extensions_mut().insert(Caller(caller));
+        if let Some(caller) = caller {
+            request.extensions_mut().insert(caller);
         }
         let limit = request.headers().get(TIMEOUT_HEADER).and_then(|value| parse(value.to_str().ok()?));
         let clock = Arc::clone(&host.env.clock);
-        let epoch = header(request.headers(), EPOCH_HEADER).map_or(MapEpoch(0), MapEpoch);
         let reply = async {
             match route {
                 Some(Route { epochs: Some(epochs), .. }) if epochs.current() < epoch => {
@@ -210,6 +223,7 @@ impl Routes {
         let server = CallServer {
             env: host.env.clone(),
             table: self.calls.clone(),
+            removed: self.removed.clone(),
             closing: host.closing.clone(),
             refusals: Arc::clone(&host.refusals),
             peer: told_apart(peer, request.headers()),

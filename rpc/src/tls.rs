@@ -5,10 +5,12 @@
 //! services only. A node that joins has no certificate yet and knows the authority by its fingerprint.
 //!
 //! Owns no files and makes no certificates: whoever has them calls [`RpcIdentity::install`](crate::RpcIdentity::install),
-//! again after each renewal. New connections use what was installed last; those that are open stay.
+//! again after each renewal. New connections use what was installed last; those that are open stay, unless their CA is
+//! no longer trusted. While the CA is replaced, a node trusts both CAs and presents a certificate of each for one key.
 //! TLS 1.3 only, and no resumption: connections live long, and each one proves anew who calls.
 
 mod batched;
+mod lease;
 pub(crate) mod stream;
 mod verify;
 
@@ -18,7 +20,7 @@ use ashlar_runtime::{
 };
 use ashlar_types::{ClusterId, NodeId};
 use rustls::{
-    CipherSuite, ClientConfig, ServerConfig,
+    CipherSuite, ClientConfig, RootCertStore, ServerConfig,
     client::Resumption,
     crypto::CryptoProvider,
     pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime},
@@ -117,17 +119,27 @@ pub(crate) struct Tls {
     clock: Arc<dyn Clock>,
     provider: Arc<CryptoProvider>,
     configs: RwLock<Configs>,
+    leases: lease::Leases,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Configs {
     client: Option<(Arc<ClientConfig>, ServerName<'static>)>,
     server: Option<Arc<ServerConfig>>,
+    /// The trusted CAs, the newest first.
+    authorities: Vec<Fingerprint>,
+    /// The newest one alone, while there are two.
+    newest: Option<Arc<RootCertStore>>,
 }
 
 impl Tls {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, provider: Arc::new(provider()), configs: RwLock::default() }
+        Self {
+            clock,
+            provider: Arc::new(provider()),
+            configs: RwLock::default(),
+            leases: lease::Leases::default(),
+        }
     }
 
     /// Trusts the authority with this fingerprint, and has no certificate.
@@ -136,7 +148,7 @@ impl Tls {
         let verifier = verify::Servers::pinned(pin, &tls.provider);
         let config = tls.client_builder(verifier).with_no_client_auth();
         let name = ServerName::try_from(JOIN_NAME).expect("the name is well-formed");
-        let configs = Configs { client: Some((Arc::new(finish(config)), name)), server: None };
+        let configs = Configs { client: Some((Arc::new(finish(config)), name)), ..Configs::default() };
         *sync::write(&tls.configs) = configs;
         tls
     }
@@ -146,18 +158,29 @@ impl Tls {
         cluster: ClusterId,
         node: NodeId,
         credentials: &Credentials,
+        previous: Option<&Credentials>,
     ) -> Result<(), CredentialError> {
         let authority = CertificateDer::from(credentials.authority.clone());
-        let certificate = CertificateDer::from(credentials.certificate.clone());
-        let found = verify::holder(&certificate);
-        if found != Some((cluster, node)) {
-            return Err(CredentialError::OtherNode { found, cluster, node });
+        let mut chain = Vec::new();
+        for issued in previous.into_iter().chain([credentials]) {
+            let certificate = CertificateDer::from(issued.certificate.clone());
+            let found = verify::holder(&certificate);
+            if found != Some((cluster, node)) {
+                return Err(CredentialError::OtherNode { found, cluster, node });
+            }
+            chain.push(certificate);
         }
         // The authority goes along for those that know it by its fingerprint only.
-        let chain = vec![certificate, authority.clone()];
+        chain.push(authority.clone());
         let key = || PrivateKeyDer::from(PrivatePkcs8KeyDer::from(credentials.key.clone()));
-        let mut roots = rustls::RootCertStore::empty();
+        let (mut roots, mut newest) = (RootCertStore::empty(), None);
+        let mut authorities = vec![Fingerprint::of(&authority)];
         roots.add(authority)?;
+        if let Some(previous) = previous {
+            newest = Some(Arc::new(roots.clone()));
+            authorities.push(Fingerprint::of(&previous.authority));
+            roots.add(CertificateDer::from(previous.authority.clone()))?;
+        }
         let roots = Arc::new(roots);
 
         let servers = verify::Servers::of(cluster, Arc::clone(&roots), &self.provider)?;
@@ -173,10 +196,30 @@ impl Tls {
         server.send_tls13_tickets = 0;
 
         let name = ServerName::try_from(cluster_name(cluster)).expect("ids are well-formed in names");
-        let configs =
-            Configs { client: Some((Arc::new(finish(client)), name)), server: Some(Arc::new(server)) };
-        *sync::write(&self.configs) = configs;
+        let (client, server) = (Some((Arc::new(finish(client)), name)), Some(Arc::new(server)));
+        let configs = Configs { client, server, authorities: authorities.clone(), newest };
+        let before = std::mem::replace(&mut *sync::write(&self.configs), configs);
+        if before.authorities.iter().any(|authority| !authorities.contains(authority)) {
+            self.leases.keep_only(&authorities);
+        }
         Ok(())
+    }
+
+    /// Records the CA on which a connection depends, after a handshake with `configs`.
+    fn settle(&self, lease: &lease::Lease, configs: &Configs, connection: &rustls::CommonState) {
+        let Some(chain) = connection.peer_certificates() else { return };
+        let now = unix_time(&*self.clock);
+        let is_newest = |roots: &Arc<RootCertStore>| {
+            verify::is_issued_by(roots, chain, now, &self.provider.signature_verification_algorithms)
+        };
+        let authority = if configs.newest.as_ref().is_some_and(is_newest) {
+            configs.authorities.first()
+        } else {
+            configs.authorities.last()
+        };
+        if let Some(authority) = authority {
+            lease.authority.get_or_init(|| *authority);
+        }
     }
 
     fn client_builder(
@@ -218,6 +261,10 @@ struct Wall(Arc<dyn Clock>);
 
 impl TimeProvider for Wall {
     fn current_time(&self) -> Option<UnixTime> {
-        Some(UnixTime::since_unix_epoch(Duration::from_millis(self.0.wall().0)))
+        Some(unix_time(&*self.0))
     }
+}
+
+fn unix_time(clock: &dyn Clock) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_millis(clock.wall().0))
 }

@@ -163,6 +163,7 @@ features! {
     FanOutAction = 6, "the action s3:PutObjectFanOut";
     MetadataArchive = 6, "the metadata archive";
     History = 6, "bucket history and snapshots";
+    CaReplacement = 6, "replacing the CA";
 }
 
 impl Feature {

@@ -16,6 +16,7 @@ METHODS = set(re.findall(r"^  rpc (\w+)\(", (ROOT / "proto/proto/admin.proto").r
 ROOT_ONLY = {
     "ReceiveBackup",
     "SetRecoveryKey",
+    "ReplaceCa",
     "ImportIdentities",
     "Apply",
     "AddSite",

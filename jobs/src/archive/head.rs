@@ -137,9 +137,15 @@ impl Heads {
         });
         groups.insert(group, Listed { position: Some(position), complete_until: began });
         let head = Head { number, time: clock.max(position.cut.clock), groups };
-        let authority = member.renewal.current().authority.clone();
-        let secrets =
-            vec![Bytes::copy_from_slice(authority.key().seed()), authority.certificate().to_vec().into()];
+        let certificates = member.renewal.current();
+        let authority = &certificates.authority;
+        // A thief may have chosen the recovery key. A restore that finds no CA creates one.
+        let secrets = match certificates.guards_key() {
+            true => Vec::new(),
+            false => {
+                vec![Bytes::copy_from_slice(authority.key().seed()), authority.certificate().to_vec().into()]
+            }
+        };
         let object =
             Object { public: vec![encode(&head).into()], sealed: seal(context, position.base.key, &secrets) };
         let item = Item::Head { history: member.history(), time: head.time, number };

@@ -97,11 +97,6 @@ impl fmt::Debug for JoinToken {
     }
 }
 
-/// The form in which the cluster stores a token's secret.
-pub fn token_hash(secret: &str) -> [u8; 32] {
-    ashlar_hashing::sha256(secret.as_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -38,6 +38,10 @@ pub enum ChangeError {
          `ashlar cluster token`"
     )]
     BadToken,
+    #[error(
+        "no node can be added while the CA is being replaced: run `ashlar cluster replace-ca finish` or `cancel` first"
+    )]
+    ReplacingCa,
     #[error(transparent)]
     Domain(#[from] ashlar_placement::DomainError),
     #[error(transparent)]
@@ -138,6 +142,7 @@ impl From<ChangeError> for Status {
             | ChangeError::TooLong(_)
             | ChangeError::Refused { .. }
             | ChangeError::BadToken
+            | ChangeError::ReplacingCa
             | ChangeError::Domain(_)
             | ChangeError::Tls(_)
             | ChangeError::Capacity(_)

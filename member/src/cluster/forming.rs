@@ -1,12 +1,9 @@
 //! Forming a cluster once its first node runs: join tokens, and `bootstrap` when all nodes have joined.
 
 use crate::{
-    cluster::{
-        credentials::{JoinToken, token_hash},
-        domains,
-        error::ChangeError,
-    },
+    cluster::{credentials::JoinToken, domains, error::ChangeError},
     member::Member,
+    tls::Stage,
 };
 use ashlar_catalog::{Ask, ask, command::SystemCommand};
 use ashlar_datapath::query_error;
@@ -47,10 +44,14 @@ pub struct Choices {
 impl Member {
     /// A one-time token for the next node.
     pub async fn new_token(&self) -> Result<String, ChangeError> {
-        let authority = self.renewal.current().authority.fingerprint();
-        let token = JoinToken::make(&*self.env.rng, authority);
+        let certificates = self.renewal.current();
+        if certificates.stage() == Some(Stage::Joined) {
+            return Err(ChangeError::ReplacingCa);
+        }
+        let token = JoinToken::make(&*self.env.rng, certificates.authority.fingerprint());
+        let token_hash = certificates.authority.token_hash(&token.secret);
         let expires = self.env.clock.wall().plus(TOKEN_LIFETIME);
-        self.system(SystemCommand::PutJoinToken { token_hash: token_hash(&token.secret), expires }).await?;
+        self.system(SystemCommand::PutJoinToken { token_hash, expires }).await?;
         Ok(token.to_string())
     }
 

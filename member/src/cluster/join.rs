@@ -1,10 +1,9 @@
 //! Join service: admits a node that has no identity yet and presents a one-time token.
 
 use crate::{
-    cluster::credentials::token_hash,
     config::check_advertised,
     text::with_causes,
-    tls::{LIFE, Renewal},
+    tls::{LIFE, Renewal, Stage, StepError},
 };
 use ashlar_catalog::{
     MetadataApi,
@@ -15,6 +14,7 @@ use ashlar_proto::node::{
     JoinReply, JoinRequest, JoinedDrive,
     join_service_server::{JoinService as JoinServiceTrait, JoinServiceServer},
 };
+use ashlar_rpc::ConnectError;
 use ashlar_runtime::Env;
 use ashlar_types::{ClusterId, DriveUuid, GroupId};
 use std::{sync::Arc, time::Duration};
@@ -45,10 +45,28 @@ pub fn uuid(bytes: &[u8]) -> Result<DriveUuid, Status> {
     Ok(DriveUuid(u128::from_be_bytes(raw)))
 }
 
+/// Why a call with a token failed: what the peer said, or why there is no connection to it.
+pub fn failure_reason(status: &Status) -> String {
+    let mut cause = std::error::Error::source(status);
+    while let Some(error) = cause {
+        if let Some(connect) = error.downcast_ref::<ConnectError>() {
+            return connect.to_string();
+        }
+        cause = error.source();
+    }
+    status.message().to_owned()
+}
+
 #[tonic::async_trait]
 impl JoinServiceTrait for JoinService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
         let request = request.into_inner();
+        // Read once, so that a token for one CA never yields the key of the next.
+        let certificates = self.renewal.current();
+        let authority = &certificates.authority;
+        if certificates.stage() == Some(Stage::Joined) {
+            return Err(Status::failed_precondition(StepError::Unfinished.to_string()));
+        }
         if request.drives.len() > DRIVES_MAX {
             return Err(Status::invalid_argument("too many drives"));
         }
@@ -62,7 +80,7 @@ impl JoinServiceTrait for JoinService {
             .map(|drive| Ok(JoinDrive { uuid: uuid(&drive.uuid)?, capacity_bytes: drive.capacity_bytes }));
         let labels = Labels { rack: request.rack, zone: request.zone };
         let command = SystemCommand::JoinNode(JoinNode {
-            token_hash: token_hash(&request.token),
+            token_hash: authority.token_hash(&request.token),
             rpc: request.rpc,
             s3: request.s3,
             labels: labels.clone(),
@@ -81,7 +99,6 @@ impl JoinServiceTrait for JoinService {
                 let drives = drives
                     .iter()
                     .map(|(uuid, id)| JoinedDrive { uuid: uuid.0.to_be_bytes().to_vec().into(), id: id.0 });
-                let authority = &self.renewal.current().authority;
                 let issued = authority
                     .issue(node, &public_key, self.env.clock.wall(), LIFE)
                     .map_err(|error| Status::internal(with_causes(&error)))?;
@@ -95,6 +112,7 @@ impl JoinServiceTrait for JoinService {
                     certificate: issued.certificate.into(),
                     issued_ms: issued.at.0,
                     expires_ms: issued.expires.0,
+                    is_unconfirmed: certificates.replacement.is_unconfirmed,
                 }))
             }
             Err(Refusal::BadToken) => Err(Status::permission_denied(

@@ -74,13 +74,20 @@ impl NodeServiceTrait for NodeService {
         });
         let (outlook, keys) = (self.renewal.outlook(), NodeKeys::of(&self.keyring));
         let report = if request.get_ref().report_keys { KeyReport::of(&self.keyring) } else { None };
+        let claim = self.renewal.current().claim(self.node);
+        let (ca_stage, ca_proof) = claim.map(|claim| (claim.stage as u32, claim.proof)).unwrap_or_default();
         let archive = self.health.archive(self.node);
         Ok(Response::new(PingReply {
             node: self.node.0,
             map_epoch: self.map.borrow().epoch.0,
             drives: drives.collect(),
             groups: groups.collect(),
-            certificate: Some(Certificate { expires_ms: outlook.expires.0, overdue: outlook.overdue }),
+            certificate: Some(Certificate {
+                expires_ms: outlook.expires.0,
+                overdue: outlook.overdue,
+                ca_stage,
+                ca_proof,
+            }),
             feature_level: FEATURE_LEVEL,
             policies_are_checked: self.earlier_policies.are_checked(),
             build: self.build.into(),

@@ -63,6 +63,8 @@ pub struct Cost {
     /// Slots of placement groups that get another drive.
     pub slots: usize,
     pub risk: Risk,
+    /// It was removed or drained before, so nothing changes.
+    pub was_out: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -144,7 +146,8 @@ pub fn retire(
 ) -> Result<Cost, RetireError> {
     let drives = what.drives(map)?;
     if what.is_out(map) {
-        return if step == Step::Remove { Ok(Cost::default()) } else { Err(RetireError::Gone(what.name())) };
+        let unchanged = Cost { was_out: true, ..Cost::default() };
+        return if step == Step::Remove { Ok(unchanged) } else { Err(RetireError::Gone(what.name())) };
     }
     if step != Step::Keep {
         map.require(Feature::Repair)?;
@@ -185,7 +188,7 @@ pub fn retire(
     }
     check_room(map, what, &left, &known)?;
     let bytes = left.iter().map(|id| known(*id).used_bytes).sum();
-    Ok(Cost { drives: left, bytes, slots, risk: Risk::default() })
+    Ok(Cost { drives: left, bytes, slots, ..Cost::default() })
 }
 
 /// Starts to drain a drive in the map change that adds its replacement. In a map that has both drives in service,
@@ -277,7 +280,7 @@ impl Member {
                 return Err(RetireError::NeededByBackups { what: what.name(), copies: cost.risk.old_copies });
             }
         }
-        if consent != Consent::Preview {
+        if consent != Consent::Preview && !cost.was_out {
             let changed = self.change_map(|map| retire(map, what, step, known).map(|_| ())).await?;
             // So that a `status` right after the command sees the change.
             let mut map = self.map.clone();
@@ -410,8 +413,8 @@ pub(super) mod tests {
         let gone = |id: DriveId| DriveUsage { answers: !matches!(id.0, 3 | 4), ..there(id) };
         retire(&mut map, Retired::Node(NodeId(2)), Step::Remove, gone).unwrap();
         assert_eq!(map.nodes[&NodeId(2)].state, NodeState::Out);
-        // Removing again succeeds; undoing it does not.
-        assert_eq!(retire(&mut map, Retired::Node(NodeId(2)), Step::Remove, gone).unwrap(), Cost::default());
+        // Removing again changes nothing; undoing it is refused.
+        assert!(retire(&mut map, Retired::Node(NodeId(2)), Step::Remove, gone).unwrap().was_out);
         let error = retire(&mut map, Retired::Drive(DriveId(3)), Step::Keep, gone).unwrap_err();
         assert!(matches!(error, RetireError::Gone(_)), "{error}");
     }

@@ -4,13 +4,14 @@ use super::{Member, roster, settings, until};
 use crate::{
     budgets::Budgets,
     cluster::{
-        added_drives, age,
+        added_drives, age, ca,
         earlier_policies::EarlierPolicies,
         entry::{self, Entry},
         hold::Hold,
         identity::Identity,
         join,
         node_service::NodeService,
+        removed,
         roster::Roster,
         twin::Start,
         upkeep::ClusterSettings,
@@ -132,6 +133,7 @@ impl Member {
             shards,
             peers,
             renewal,
+            ca_tokens: ca::Tokens::default(),
             earlier_policies: Arc::new(EarlierPolicies::load(&env.disk, &config.data_dir)),
             times: config.times,
             upkeep: ClusterSettings::default(),
@@ -185,7 +187,9 @@ impl Member {
             .map_epoch(&epochs)
             .add(NodeServiceServer::new(pings))
             .add_open(join::service(metadata, self.env.clone(), self.identity.cluster, renewal))
+            .add_open(ca::service(self))
             .merge(self.metadata_node.routes())
+            .refuse(removed::refusal(self.map.clone()))
     }
 
     /// Completes forming or joining, whether it began now or before a crash.
@@ -214,7 +218,11 @@ impl Member {
         }
         self.begin("roster", roster::follow(Arc::downgrade(self)));
         self.begin("health", self.health.clone().watch(env.clone(), self.peers.clone(), self.map.clone()));
-        self.begin("certificate", Arc::clone(&self.renewal).run());
+        let (renewal, following) =
+            (Arc::clone(&self.renewal), ca::follow(Arc::downgrade(self), self.renewal.watch()));
+        self.begin("certificate", async move {
+            futures_util::future::join(renewal.run(), following).await;
+        });
         self.begin("new-drives", added_drives::take(Arc::downgrade(self), new_drives));
         self.begin("settings", settings::follow(Arc::downgrade(self)));
         // Drives that were added since are in a file of their own.

@@ -12,7 +12,7 @@ use crate::{
         work,
     },
     store_keys::NodeKeys,
-    tls::CertExpiry,
+    tls::{CertExpiry, Claim},
 };
 use ashlar_catalog::query::Work;
 use ashlar_placement::{ClusterMap, Drive, DriveState, Exposure};
@@ -58,7 +58,7 @@ struct State {
     /// Milliseconds by which a peer's clock is ahead of this node's.
     clocks: BTreeMap<NodeId, i64>,
     exposures: BTreeMap<GroupId, Exposure>,
-    certificates: BTreeMap<NodeId, CertExpiry>,
+    certificates: BTreeMap<NodeId, (CertExpiry, Option<Claim>)>,
     work: BTreeMap<GroupId, Work>,
     /// Since when each group has no leader, by the monotonic clock.
     leaderless: BTreeMap<GroupId, Duration>,
@@ -226,7 +226,8 @@ impl Health {
         if let Some(certificate) = &reply.certificate {
             let outlook =
                 CertExpiry { expires: Timestamp(certificate.expires_ms), overdue: certificate.overdue };
-            self.write(|state| state.certificates.insert(node, outlook));
+            let claim = Claim::from_wire(certificate.ca_stage, &certificate.ca_proof);
+            self.write(|state| state.certificates.insert(node, (outlook, claim)));
         }
         let reports = reply.groups.iter().map(|view| (GroupId(view.group), ReplicaReport::from_wire(view)));
         self.set_replicas(node, reports.collect());
@@ -441,7 +442,12 @@ impl Health {
 
     /// The certificate state that a peer last reported.
     pub fn certificate(&self, node: NodeId) -> Option<CertExpiry> {
-        self.read(|state| state.certificates.get(&node).copied())
+        self.read(|state| Some(state.certificates.get(&node)?.0))
+    }
+
+    /// The stage of a replacement of the CA that a peer last reported.
+    pub fn ca_claim(&self, node: NodeId) -> Option<Claim> {
+        self.read(|state| state.certificates.get(&node)?.1.clone())
     }
 
     fn read<T>(&self, f: impl FnOnce(&State) -> T) -> T {

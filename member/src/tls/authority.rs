@@ -9,11 +9,14 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ED25519, PublicKeyData, SignatureAlgorithm, SigningKey,
 };
+use ring::hmac;
 use std::{fmt, time::Duration};
 use time::OffsetDateTime;
 
-/// Outlasts any machine, because replacing the authority of a running cluster is a separate problem.
+/// Outlasts any machine, so that no operator is forced to replace the authority.
 const AUTHORITY_LIFE: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
+/// Ends the name of an authority that replaces another. Being in the certificate, the mark survives every restore.
+const REPLACEMENT: &str = " (replacement)";
 /// What precedes the 32 bytes of a private key in PKCS #8 (RFC 8410, section 7).
 const PKCS8_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 /// The DER header of a certificate's signature: algorithm and length. Its 64 bytes follow, and end the certificate.
@@ -84,9 +87,18 @@ pub struct Authority {
 }
 
 impl Authority {
+    /// The first authority of a cluster.
     pub fn make(rng: &dyn Rng, cluster: ClusterId, now: Timestamp) -> Result<Self, TlsError> {
+        Self::generate(rng, cluster, now, "")
+    }
+
+    pub fn make_replacement(rng: &dyn Rng, cluster: ClusterId, now: Timestamp) -> Result<Self, TlsError> {
+        Self::generate(rng, cluster, now, REPLACEMENT)
+    }
+
+    fn generate(rng: &dyn Rng, cluster: ClusterId, now: Timestamp, mark: &str) -> Result<Self, TlsError> {
         let key = NodeKey::generate(rng)?;
-        let mut params = params(cluster);
+        let mut params = params(cluster, mark);
         params.not_before = time(now, -backdated());
         params.not_after =
             time(now, time::Duration::try_from(AUTHORITY_LIFE).expect("30 years are in range"));
@@ -109,6 +121,26 @@ impl Authority {
 
     pub fn fingerprint(&self) -> Fingerprint {
         Fingerprint::of(&self.certificate)
+    }
+
+    pub fn is_replacement(&self) -> bool {
+        self.certificate.windows(REPLACEMENT.len()).any(|bytes| bytes == REPLACEMENT.as_bytes())
+    }
+
+    /// A key that only the holders of this authority's key have. It differs for each purpose.
+    pub(super) fn derive(&self, purpose: &str) -> hmac::Key {
+        let derived = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.key.seed), purpose.as_bytes());
+        hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref())
+    }
+
+    /// The form in which a token's secret is stored. After a replacement it depends on the key, which voids all earlier
+    /// tokens, and those that a holder of the old key has written to group 0.
+    pub fn token_hash(&self, secret: &str) -> [u8; 32] {
+        if !self.is_replacement() {
+            return ashlar_hashing::sha256(secret.as_bytes());
+        }
+        let tag = hmac::sign(&self.derive("token"), secret.as_bytes());
+        tag.as_ref().try_into().expect("HMAC-SHA-256 has 32 bytes")
     }
 
     /// Whether this authority signed the certificate for this key. Ed25519 signatures are deterministic, so signing
@@ -147,7 +179,8 @@ impl Authority {
         params.not_before = time(now, -backdated());
         let lives = time::Duration::try_from(life).map_err(|_| rcgen::Error::Time)?;
         params.not_after = time(now, lives);
-        let issuer = Issuer::new(self::params(self.cluster), pair(&self.key.seed)?);
+        let mark = if self.is_replacement() { REPLACEMENT } else { "" };
+        let issuer = Issuer::new(self::params(self.cluster, mark), pair(&self.key.seed)?);
         let certificate = params.signed_by(&PublicKey(*public_key), &issuer)?.der().to_vec();
         let expires = Timestamp(now.0.saturating_add(u64::try_from(life.as_millis()).unwrap_or(u64::MAX)));
         Ok(Issued { certificate, at: now, expires })
@@ -155,10 +188,10 @@ impl Authority {
 }
 
 /// The authority's parameters, which node certificates repeat as their issuer.
-fn params(cluster: ClusterId) -> CertificateParams {
+fn params(cluster: ClusterId, mark: &str) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, format!("Ashlar cluster {cluster}"));
+    params.distinguished_name.push(DnType::CommonName, format!("Ashlar cluster {cluster}{mark}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     params

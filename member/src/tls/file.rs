@@ -2,10 +2,11 @@
 //! owner only.
 //!
 //! Written before the identity when a node forms or joins a cluster, and replaced atomically at each renewal.
-//! Values are DER in Base64.
+//! `docs/formats/tls.md` describes it.
 
 use super::{Authority, Issued, NodeKey, TlsError};
 use crate::cluster::identity::write_durably;
+use ashlar_rpc::Fingerprint;
 use ashlar_runtime::{Disk, OpenMode};
 use ashlar_types::{ClusterId, Timestamp};
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -13,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use std::{io, path::Path};
 
 const FILE: &str = "tls.json";
-const FORMAT_VERSION: u32 = 1;
+/// Version 2 adds `replacement`, and is written only with it.
+const FORMAT_VERSION: u32 = 2;
 const LEN_MAX: u64 = 1 << 20;
 
 /// What a node needs to authenticate itself and to issue certificates to others.
@@ -22,6 +24,18 @@ pub struct Certificates {
     pub authority: Authority,
     pub key: NodeKey,
     pub issued: Issued,
+    pub replacement: Replacement,
+}
+
+/// A node's part in the replacements of its CA.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Replacement {
+    /// The CA that is being replaced, and its certificate for the node's key. It is still trusted.
+    pub previous: Option<(Authority, Vec<u8>)>,
+    /// A replacement has finished, and the other secrets that a stolen node has may still be valid.
+    pub is_unconfirmed: bool,
+    /// The CAs that this node has locked out. It never joins them again.
+    pub retired: Vec<Fingerprint>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -34,6 +48,22 @@ struct File {
     /// Milliseconds since 1970, of the clock of the node that issued it.
     issued_ms: u64,
     expires_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    replacement: Option<FileReplacement>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct FileReplacement {
+    previous: Option<FilePrevious>,
+    unconfirmed: bool,
+    retired: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct FilePrevious {
+    authority_certificate: String,
+    authority_key: String,
+    node_certificate: String,
 }
 
 impl Certificates {
@@ -65,13 +95,25 @@ impl Certificates {
             let seed = seed.try_into().map_err(|_| damaged(format!("the {what} is not 32 bytes long")))?;
             NodeKey::from_seed(seed)
         };
-        let authority = Authority::restore(
-            cluster,
-            key_of(&file.authority_key, "authority's key")?,
-            bytes_of(&file.authority_certificate, "authority's certificate")?,
-        );
+        let authority_of = |key: &str, certificate: &str| -> Result<Authority, TlsError> {
+            let certificate = bytes_of(certificate, "authority's certificate")?;
+            Ok(Authority::restore(cluster, key_of(key, "authority's key")?, certificate))
+        };
+        let stored = file.replacement.unwrap_or_default();
+        let mut replacement = Replacement { is_unconfirmed: stored.unconfirmed, ..Replacement::default() };
+        if let Some(previous) = stored.previous {
+            let authority = authority_of(&previous.authority_key, &previous.authority_certificate)?;
+            replacement.previous =
+                Some((authority, bytes_of(&previous.node_certificate, "node's certificate")?));
+        }
+        for text in &stored.retired {
+            let bytes = bytes_of(text, "fingerprint")?.try_into();
+            let bytes = bytes.map_err(|_| damaged("a fingerprint is not 32 bytes long".into()))?;
+            replacement.retired.push(Fingerprint(bytes));
+        }
         Ok(Self {
-            authority,
+            authority: authority_of(&file.authority_key, &file.authority_certificate)?,
+            replacement,
             key: key_of(&file.node_key, "node's key")?,
             issued: Issued {
                 certificate: bytes_of(&file.node_certificate, "node's certificate")?,
@@ -85,8 +127,19 @@ impl Certificates {
     pub fn store(&self, disk: &dyn Disk, data_dir: &Path) -> Result<(), TlsError> {
         let path = data_dir.join(FILE);
         let temporary = data_dir.join(format!("{FILE}.new"));
+        let Replacement { previous, is_unconfirmed, retired } = &self.replacement;
+        let replacement = (self.replacement != Replacement::default()).then(|| FileReplacement {
+            previous: previous.as_ref().map(|(authority, certificate)| FilePrevious {
+                authority_certificate: STANDARD.encode(authority.certificate()),
+                authority_key: STANDARD.encode(authority.key().seed()),
+                node_certificate: STANDARD.encode(certificate),
+            }),
+            unconfirmed: *is_unconfirmed,
+            retired: retired.iter().map(|fingerprint| STANDARD.encode(fingerprint.0)).collect(),
+        });
         let file = File {
-            format_version: FORMAT_VERSION,
+            format_version: if replacement.is_some() { FORMAT_VERSION } else { 1 },
+            replacement,
             authority_certificate: STANDARD.encode(self.authority.certificate()),
             authority_key: STANDARD.encode(self.authority.key().seed()),
             node_certificate: STANDARD.encode(&self.issued.certificate),

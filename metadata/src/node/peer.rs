@@ -31,6 +31,13 @@ const LAST_ENTRY_LIMIT: Duration = Duration::from_secs(2);
 /// The small call that carries a question.
 pub(super) const ASK: Method = Method(0x200);
 
+/// Whether a removed node may still make this call. It asks for the map to learn of its removal, and Raft decides by its
+/// own membership, which may lag behind the map.
+pub fn is_open_to_removed(method: Method) -> bool {
+    use crate::calls::{APPEND, PRE_VOTE, TRANSFER_LEADER, VOTE};
+    [ASK, APPEND, VOTE, PRE_VOTE, TRANSFER_LEADER].contains(&method)
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Question {
     /// How the node and its replicas are.

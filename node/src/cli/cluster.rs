@@ -23,6 +23,9 @@ pub(super) enum Cluster {
     Set(Set),
     /// Re-encode existing objects with another erasure coding profile, or show the progress of that.
     Restripe(Restripe),
+    /// Replace the certificate authority (CA) of the nodes, to lock out a stolen node or a leaked backup.
+    #[command(subcommand)]
+    ReplaceCa(super::replace_ca::ReplaceCa),
 }
 
 #[derive(Args)]
@@ -109,6 +112,7 @@ impl Cluster {
             Self::Settings(command) => command.run().await,
             Self::Set(command) => command.run().await,
             Self::Restripe(command) => command.run().await,
+            Self::ReplaceCa(command) => command.run().await,
         }
     }
 }

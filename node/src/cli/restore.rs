@@ -119,11 +119,13 @@ impl Metadata {
             Home { data_dir: &data_dir, drives: &drives },
             if replace { Present::SetAside } else { Present::Refuse },
         );
+        let warning = Vec::from_iter(crate::restore::ca_warning(&RealDisk, &data_dir).map(str::to_owned));
         let Some(dir) = dir.clone().filter(|_| !options.from_drives) else {
-            return options.run(home, dir.as_deref(), json).await;
+            return options.run(home, dir.as_deref(), json).await.map(|()| super::print_warnings(&warning));
         };
         let restored =
             restore(&Env::real(), home, &dir, present, MetadataConfig::new(data_dir.clone())).await?;
+        super::print_warnings(&warning);
         let Restored { cluster, node, groups, made, aside, is_held, may_have_history } = restored;
         for problem in Manifest::load(&RealDisk, &dir)?.iter().flat_map(Manifest::empty_groups) {
             eprintln!("warning: {problem}; restore another backup if you have one");
@@ -159,6 +161,7 @@ impl Node {
     fn run(self) -> anyhow::Result<()> {
         let (data_dir, drives) = directories(&self.config)?;
         let identity = restore_node(&Env::real(), Home { data_dir: &data_dir, drives: &drives }, &self.dir)?;
+        super::print_warnings(&[crate::restore::RESTORED_CA.to_owned()]);
         if self.json {
             let drives: Vec<u32> = identity.drives.iter().map(|drive| drive.id.0).collect();
             return print_json(

@@ -90,13 +90,15 @@ impl Retire {
         if !yes && step != "keep" {
             let cost = admin.ask(request(true)).await?;
             check_loss(&cost, accept_loss)?;
-            ask(&describe(kind, number, step, &cost))?;
+            if !cost.was_out {
+                ask(&describe(kind, number, step, &cost))?;
+            }
         }
         let done = admin.change(request(false)).await?;
         if !admin.json {
             print_text(&(describe(kind, number, step, &done) + "\n"))?;
         }
-        if step != "keep" {
+        if step != "keep" && (wait || !done.was_out) {
             let is_its = |known: &wire::Drive| {
                 if kind == Kind::Node { known.node == number } else { known.id == number }
             };
@@ -221,6 +223,10 @@ fn risk(cost: &wire::RetireReply) -> String {
 }
 
 pub(super) fn describe(kind: Kind, number: u32, step: &str, cost: &wire::RetireReply) -> String {
+    if cost.was_out {
+        let what = if kind == Kind::Node { "node" } else { "drive" };
+        return format!("{what} {number} is already out of the cluster; nothing was changed");
+    }
     let effect = cost
         .warnings
         .iter()

@@ -9,13 +9,14 @@ use ashlar_member::{
         entry::Entry,
         error::ChangeError,
         identity::{Identity, IdentityDrive},
+        join::failure_reason,
     },
     start::StartError,
-    tls::{Authority, Certificates, Issued, NodeKey},
+    tls::{Authority, Certificates, Issued, NodeKey, Replacement},
 };
 use ashlar_placement::{ClusterMap, Drive, DriveState, Node, NodeState};
 use ashlar_proto::{node as wire, node::join_service_client::JoinServiceClient};
-use ashlar_rpc::{Class, ConnectError, Fingerprint, Peers, RpcIdentity};
+use ashlar_rpc::{Class, Fingerprint, Peers, RpcIdentity};
 use ashlar_runtime::{ClockExt, RngExt};
 use ashlar_storage::{DriveIdentity, DriveStore, FormatOptions};
 use ashlar_types::{ClusterId, DriveId, DriveUuid, NodeId, Timestamp};
@@ -23,6 +24,9 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Time for a member to answer a joining node.
 const STEP_DEADLINE: Duration = Duration::from_secs(20);
+
+const PEER_HINT: &str = "--peer takes a member's RPC address as HOST:PORT, usually with port 9100, not its S3 endpoint; \
+                         `ashlar node list` on a member shows it";
 
 /// A drive about to be formatted.
 struct NewDrive {
@@ -112,6 +116,10 @@ impl Shared {
             .await
         {
             Ok(Ok(reply)) => reply.into_inner(),
+            // Only a status that the transport made has a source. People often give the S3 endpoint.
+            Ok(Err(status)) if std::error::Error::source(&status).is_some() => {
+                return Err(refused(format!("{}. {PEER_HINT}", failure_reason(&status))));
+            }
             Ok(Err(status)) => return Err(refused(failure_reason(&status))),
             Err(elapsed) => return Err(refused(elapsed.to_string())),
         };
@@ -131,6 +139,7 @@ impl Shared {
                 at: Timestamp(reply.issued_ms),
                 expires: Timestamp(reply.expires_ms),
             },
+            replacement: Replacement { is_unconfirmed: reply.is_unconfirmed, ..Replacement::default() },
         };
         let map: ClusterMap = ashlar_member::shards::wire::decode(&reply.map).map_err(|_| malformed())?;
         let numbers = reply
@@ -178,16 +187,4 @@ impl Shared {
         }
         Ok(())
     }
-}
-
-/// Why a call failed: what the peer said, or why there is no connection to it.
-fn failure_reason(status: &tonic::Status) -> String {
-    let mut cause = std::error::Error::source(status);
-    while let Some(error) = cause {
-        if let Some(connect) = error.downcast_ref::<ConnectError>() {
-            return connect.to_string();
-        }
-        cause = error.source();
-    }
-    status.message().to_owned()
 }

@@ -27,7 +27,7 @@ use ashlar_member::{
         identity::Identity,
         roster::Roster,
     },
-    tls::{Authority, Certificates, LIFE, NodeKey},
+    tls::{Authority, Certificates, NodeKey, Replacement},
 };
 use ashlar_metadata::{
     MetadataConfig,
@@ -353,32 +353,30 @@ impl Prepared {
                 known.cluster
             );
         }
-        let authority = match &known {
-            Some(_) => Certificates::load(disk, home.data_dir, cluster)?.authority,
-            None => self.authority(cluster)?,
+        let node = map.nodes.keys().next().copied().unwrap_or_default();
+        let certificates = match &known {
+            Some(_) => Certificates::load(disk, home.data_dir, cluster)?.reissue(env, node)?,
+            None => Certificates::issue(env, node, self.authority(cluster)?, Replacement::default())?,
         };
-        let (key, node) =
-            (NodeKey::generate(&*env.rng)?, map.nodes.keys().next().copied().unwrap_or_default());
-        let issued = authority.issue(node, key.public(), env.clock.wall(), LIFE)?;
         if disk.list_dir(dir).is_ok() {
             disk.remove_tree(dir)?;
         }
         disk.create_dir_all(dir)?;
-        Certificates { authority, key, issued }.store(disk, dir)?;
+        certificates.store(disk, dir)?;
         self.roster.store(disk, dir)?;
         let maker = Identity { cluster, node, drives: Vec::new() };
         Entry::Member(Box::new(map.clone())).store(&maker, disk, dir)?;
         Ok(known.map_or_else(|| identity::reissue(env, home, dir), Ok)?)
     }
 
-    /// The cluster's CA, or without the recovery key a new one.
+    /// The cluster's CA. A new one without the recovery key, or if a replacement was unconfirmed.
     fn authority(&self, cluster: ClusterId) -> anyhow::Result<Authority> {
         let env = &self.reader.env;
         Ok(match self.reader.unseal(&self.chosen.object)?.as_deref() {
             Some([seed, certificate]) => {
                 Authority::restore(cluster, NodeKey::from_seed(seed[..].try_into()?)?, certificate.to_vec())
             }
-            Some(_) | None => Authority::make(&*env.rng, cluster, env.clock.wall())?,
+            Some(_) | None => Authority::make_replacement(&*env.rng, cluster, env.clock.wall())?,
         })
     }
 }

@@ -12,7 +12,7 @@ use ashlar_member::{
         identity::{Identity, IdentityDrive},
         roster::Roster,
     },
-    tls::{Certificates, LIFE, NodeKey},
+    tls::Certificates,
 };
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{Disk, Env};
@@ -65,10 +65,22 @@ pub(super) fn certify(
     home: Home<'_>,
     from: &Path,
 ) -> Result<(), BackupError> {
-    let authority = Certificates::load(&*env.disk, from, identity.cluster)?.authority;
-    let key = NodeKey::generate(&*env.rng)?;
-    let issued = authority.issue(identity.node, key.public(), env.clock.wall(), LIFE)?;
-    Ok(Certificates { authority, key, issued }.store(&*env.disk, home.data_dir)?)
+    let certificates = Certificates::load(&*env.disk, from, identity.cluster)?;
+    Ok(certificates.reissue(env, identity.node)?.store(&*env.disk, home.data_dir)?)
+}
+
+/// The warning for a node that has taken its CA from a backup or an archive. Neither knows of a later replacement.
+pub const RESTORED_CA: &str = "this node has the CA of the restored state. If the CA was replaced since, a stolen node or \
+    backup can pose as a peer of this node: run `ashlar cluster replace-ca join` if other nodes have the new CA, and else \
+    replace it again";
+/// The warning for metadata that is restored on a node whose CA was replaced.
+const RESTORED_SECRETS: &str = "the CA was replaced, and secrets that were changed after the restored state are valid \
+    again: change them, and replace the CA again";
+
+/// The warning about the CA for a restore of metadata into `data_dir`. Call it before the restore.
+pub fn ca_warning(disk: &dyn Disk, data_dir: &Path) -> Option<&'static str> {
+    let Ok(Some(identity)) = Identity::load(disk, data_dir) else { return Some(RESTORED_CA) };
+    Certificates::load(disk, data_dir, identity.cluster).ok()?.stage().map(|_| RESTORED_SECRETS)
 }
 
 fn maker(disk: &dyn Disk, from: &Path) -> Result<Identity, BackupError> {

@@ -5,7 +5,7 @@
 
 use super::{CallTable, reply_of};
 use crate::{
-    Caller, MAX_MESSAGE_BYTES,
+    Caller, MAX_MESSAGE_BYTES, Removed,
     epochs::behind,
     hello::{HELLO, check_hello},
     refusals::Refusals,
@@ -41,6 +41,7 @@ const LIMIT_MAX: Duration = Duration::from_secs(3600);
 pub(crate) struct CallServer {
     pub(crate) env: Env,
     pub(crate) table: CallTable,
+    pub(crate) removed: Option<Removed>,
     pub(crate) closing: watch::Receiver<bool>,
     pub(crate) refusals: Arc<Refusals>,
     /// Who calls, for the log.
@@ -171,6 +172,12 @@ impl Reader {
             self.server.table.find(call.method).ok_or_else(|| Status::unimplemented("no such method"))?;
         let (handler, epochs) = (Arc::clone(&methods.handler), methods.epochs.clone());
         let epoch = MapEpoch(call.map_epoch);
+        if let Some(removed) = &self.server.removed
+            && let Err(reason) = removed.check(self.caller, epoch, Some(method))
+        {
+            self.server.refusals.told_to(&self.server.peer, &reason);
+            return Err(Status::failed_precondition(reason));
+        }
         let limit = Duration::from_micros(call.limit_us).min(LIMIT_MAX);
         let (id, caller) = (call.id, self.caller);
         let (replies, clock) = (self.replies.clone(), Arc::clone(&self.server.env.clock));

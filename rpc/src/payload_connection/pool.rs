@@ -47,6 +47,8 @@ struct Peer {
     idle: Vec<(Duration, Arc<Socket>)>,
     /// The earliest time for another connection. Only one is opened at a time.
     next_open: Duration,
+    /// Connections whose call began before this time do not return.
+    forgotten: Duration,
 }
 
 impl Pool {
@@ -79,7 +81,15 @@ impl Pool {
         let now = self.now();
         lock(&self.peers).retain(|_, peer| {
             peer.idle.retain(|(used, _)| now < *used + IDLE_MAX);
-            !peer.idle.is_empty() || now < peer.next_open
+            !peer.idle.is_empty() || now < peer.next_open.max(peer.forgotten + IDLE_MAX)
+        });
+    }
+
+    pub(crate) fn forget(&self, address: &str) {
+        let now = self.now();
+        self.with_peer(&address.into(), |peer| {
+            peer.idle.clear();
+            peer.forgotten = now;
         });
     }
 
@@ -188,7 +198,9 @@ impl Drop for PayloadConnection {
     fn drop(&mut self) {
         if self.socket.finish_call() {
             let idle = (self.began, Arc::clone(&self.socket));
-            self.pool.with_peer(&self.address, |peer| peer.idle.push(idle));
+            self.pool.with_peer(&self.address, |peer| {
+                peer.idle.extend((self.began >= peer.forgotten).then_some(idle));
+            });
         }
     }
 }

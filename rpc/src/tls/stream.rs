@@ -48,11 +48,15 @@ impl Tls {
         address: &str,
         refusals: &Arc<Refusals>,
     ) -> io::Result<Box<dyn Connection>> {
-        let (config, name) = self.configs().client.ok_or_else(not_ready)?;
+        let (connection, lease) = self.leases.open(connection);
+        let configs = self.configs();
+        let (config, name) = configs.client.clone().ok_or_else(not_ready)?;
         let connecting = TlsConnector::from(config).connect_with(name, buffered(connection), |connection| {
             connection.set_buffer_limit(Some(TLS_QUEUE_BYTES));
         });
-        let stream = Batched::new(connecting.await?);
+        let stream = connecting.await?;
+        self.settle(&lease, &configs, stream.get_ref().1);
+        let stream = Batched::new(stream);
         Ok(Box::new(Outgoing { stream, address: address.to_owned(), refusals: Arc::clone(refusals) }))
     }
 
@@ -60,16 +64,21 @@ impl Tls {
         &self,
         connection: Box<dyn Connection>,
     ) -> io::Result<Established> {
-        let (config, name) = self.configs().client.ok_or_else(not_ready)?;
+        let (connection, lease) = self.leases.open(connection);
+        let configs = self.configs();
+        let (config, name) = configs.client.clone().ok_or_else(not_ready)?;
         let connector = TlsConnector::from(config);
         let connecting =
             connector.with_alpn(vec![PAYLOAD_ALPN.to_vec()]).connect(name, BufReader::new(connection));
         let (tcp, tls) = connecting.await?.into_inner();
+        self.settle(&lease, &configs, &tls);
         Ok(Established { tcp, tls: Some(tls.into()) })
     }
 
     pub(crate) async fn accept(&self, connection: Box<dyn Connection>) -> io::Result<(Accepted, Proven)> {
-        let config = self.configs().server.ok_or_else(not_ready)?;
+        let (connection, lease) = self.leases.open(connection);
+        let configs = self.configs();
+        let config = configs.server.clone().ok_or_else(not_ready)?;
         let begun = LazyConfigAcceptor::new(Acceptor::default(), buffered(connection)).await?;
         let asked = begun.client_hello().server_name().map(str::to_owned);
         let accepting = begun.into_stream_with(config, |connection| {
@@ -79,6 +88,7 @@ impl Tls {
             let asked = asked.as_deref().unwrap_or("nobody");
             io::Error::new(error.kind(), format!("{} (the caller asked for {asked})", reason(&error)))
         })?;
+        self.settle(&lease, &configs, stream.get_ref().1);
         let proven = match stream.get_ref().1.peer_certificates().and_then(|chain| chain.first()) {
             None => Proven::NoCertificate,
             Some(certificate) => match verify::holder(certificate) {

@@ -32,9 +32,45 @@ pub(super) fn holder(certificate: &CertificateDer<'_>) -> Option<(ClusterId, Nod
     })
 }
 
+/// Verifies the peer's certificate, or else the next one of its chain, which is of the new CA while the CA is replaced.
+///
+/// The handshake proves only the key of the first certificate, and certificates are public. So the second one counts only
+/// if it has the same key and holder.
+fn verify_either<T>(
+    first: &CertificateDer<'_>,
+    others: &[CertificateDer<'_>],
+    verify: impl Fn(&CertificateDer<'_>) -> Result<T, Error>,
+) -> Result<T, Error> {
+    let subject = |certificate: &CertificateDer<'_>| {
+        Some((holder(certificate)?, ParsedCertificate::try_from(certificate).ok()?.subject_public_key_info()))
+    };
+    verify(first).or_else(|error| match others.first() {
+        Some(second) if subject(second).is_some_and(|its| Some(its) == subject(first)) => verify(second),
+        Some(_) | None => Err(error),
+    })
+}
+
+/// Whether the peer that presented `chain` has a certificate of one of these CAs.
+pub(super) fn is_issued_by(
+    roots: &RootCertStore,
+    chain: &[CertificateDer<'_>],
+    now: UnixTime,
+    algorithms: &WebPkiSupportedAlgorithms,
+) -> bool {
+    let verify = |certificate: &CertificateDer<'_>| {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        verify_server_cert_signed_by_trust_anchor(&parsed, roots, &[], now, algorithms.all)
+    };
+    chain.split_first().is_some_and(|(first, others)| verify_either(first, others, verify).is_ok())
+}
+
 /// A certificate of an authority that is not ours.
 #[derive(Debug, thiserror::Error)]
-#[error("the peer presented a certificate {} that was not issued by the CA of cluster {ours}", told(.theirs))]
+#[error(
+    "the peer presented a certificate {} that was not issued by the CA of cluster {ours}{}",
+    told(.theirs),
+    hint(.theirs, .ours)
+)]
 struct Foreign {
     theirs: Option<(ClusterId, NodeId)>,
     ours: ClusterId,
@@ -44,6 +80,15 @@ fn told(theirs: &Option<(ClusterId, NodeId)>) -> String {
     match theirs {
         Some((cluster, node)) => format!("for node {node} of cluster {cluster}"),
         None => "without a node identity".to_owned(),
+    }
+}
+
+fn hint(theirs: &Option<(ClusterId, NodeId)>, ours: &ClusterId) -> &'static str {
+    match theirs {
+        Some((cluster, _)) if cluster == ours => {
+            "; if the CA was replaced, the node that missed it needs `ashlar cluster replace-ca join`"
+        }
+        Some(_) | None => "",
     }
 }
 
@@ -129,12 +174,12 @@ impl ServerCertVerifier for Servers {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        match &self.trust {
+        verify_either(end_entity, intermediates, |certificate| match &self.trust {
             Trust::Cluster(ours, inner) => inner
-                .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
-                .map_err(|error| explain(error, *ours, end_entity)),
-            Trust::Pinned(pin) => self.verify_pinned(*pin, end_entity, intermediates, now),
-        }
+                .verify_server_cert(certificate, &[], server_name, ocsp_response, now)
+                .map_err(|error| explain(error, *ours, certificate)),
+            Trust::Pinned(pin) => self.verify_pinned(*pin, certificate, intermediates, now),
+        })
     }
 
     fn verify_tls12_signature(
@@ -193,8 +238,8 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.inner
-            .verify_client_cert(end_entity, intermediates, now)
+        let verify = |certificate: &CertificateDer<'_>| self.inner.verify_client_cert(certificate, &[], now);
+        verify_either(end_entity, intermediates, verify)
             .map_err(|error| explain(error, self.ours, end_entity))
     }
 

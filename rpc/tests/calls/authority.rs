@@ -29,11 +29,19 @@ impl Authority {
     }
 
     pub(crate) fn issue_as(&self, node: NodeId, change: impl FnOnce(&mut CertificateParams)) -> Credentials {
-        let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
+        self.sign(node, &KeyPair::generate_for(&PKCS_ED25519).unwrap(), change)
+    }
+
+    /// A certificate for the key of another one.
+    pub(crate) fn issue_beside(&self, node: NodeId, other: &Credentials) -> Credentials {
+        self.sign(node, &KeyPair::try_from(&other.key[..]).unwrap(), |_| {})
+    }
+
+    fn sign(&self, node: NodeId, key: &KeyPair, change: impl FnOnce(&mut CertificateParams)) -> Credentials {
         let names = vec![cluster_name(self.cluster), node_name(self.cluster, node)];
         let mut params = CertificateParams::new(names).unwrap();
         change(&mut params);
-        let certificate = params.signed_by(&key, &self.issuer).unwrap().der().to_vec();
+        let certificate = params.signed_by(key, &self.issuer).unwrap().der().to_vec();
         Credentials { authority: self.certificate.clone(), certificate, key: key.serialize_der() }
     }
 

@@ -216,3 +216,19 @@ async fn a_call_without_messages_stays_open_while_both_nodes_are_alive() {
     tokio::time::pause();
     assert!(timeout(Duration::from_secs(300), replies.next()).await.is_err());
 }
+
+#[tokio::test]
+async fn a_call_breaks_when_either_end_locks_out_the_ca_of_the_other() {
+    for node in [1, 2] {
+        let (env, authority) = (Env::real(), Authority::of(OURS));
+        let ends = [1, 2].map(|node| authority.node(&env, node));
+        let server = start(&env, routes(), ends[0].clone()).await;
+        let (peers, address) = (peers(&env, ends[1].clone()), server.address.clone());
+        let pair = Pair { env, authority, peers, address };
+        let mut replies = pair.unfinished().await;
+        ends[node as usize - 1].install(&Authority::of(OURS).issue(NodeId(node))).unwrap();
+        let rest = async { while replies.next().await.unwrap().is_ok() {} };
+        timeout(LIMIT, rest).await.unwrap();
+        assert!(pair.connect(NEVER).await.is_none());
+    }
+}

@@ -325,3 +325,72 @@ fn a_fingerprint_is_of_the_whole_certificate() {
     assert_ne!(Fingerprint::of(b"a"), Fingerprint::of(b"b"));
     assert!(Fingerprint::of(b"a").to_string().starts_with("ca978112"));
 }
+
+/// Makes a node trust both CAs. Returns what it installs to lock the old one out.
+fn join_new(identity: &RpcIdentity, old: &Authority, new: &Authority) -> Credentials {
+    let node = identity.node().unwrap();
+    let credentials = new.issue(node);
+    identity.install_beside(&credentials, Some(&old.issue_beside(node, &credentials))).unwrap();
+    credentials
+}
+
+#[tokio::test]
+async fn locking_a_ca_out_closes_the_connections_that_depend_on_it() {
+    let (env, old, new) = (Env::real(), Authority::of(OURS), Authority::of(OURS));
+    let identity = old.node(&env, 1);
+    let server = start(&env, routes(), identity.clone()).await;
+    let alone = join_new(&identity, &old, &new);
+    let both = old.node(&env, 3);
+    join_new(&both, &old, &new);
+    let callers = [old.node(&env, 2), both, new.node(&env, 4)].map(|it| Peers::new(env.clone(), it));
+    let outgoing = Peers::new(env.clone(), identity.clone());
+    let left_behind = start(&env, routes(), old.node(&env, 2)).await;
+    let reached = async || {
+        let mut reached = vec![ping(&outgoing, &left_behind.address).await.is_ok()];
+        for peers in &callers {
+            reached.push(ping(peers, &server.address).await.is_ok());
+            reached.push(who(peers, &server.address).await.is_ok());
+        }
+        reached
+    };
+    assert_eq!(reached().await, [true; 7]);
+    let joining = Peers::new(env.clone(), RpcIdentity::joining(&env, new.fingerprint()));
+    assert_eq!(join(&joining, &server.address).await.unwrap(), 9);
+    identity.install(&alone).unwrap();
+    assert_eq!(reached().await, [false, false, false, true, true, true, true]);
+}
+
+#[tokio::test]
+async fn a_second_certificate_counts_only_for_the_same_key() {
+    let (env, old, new) = (Env::real(), Authority::of(OURS), Authority::of(OURS));
+    // It has the old CA's key, and the public certificate of the real node 2.
+    let (thief, own) = (old.node(&env, 2), old.issue(NodeId(2)));
+    thief.install_beside(&Credentials { key: own.key.clone(), ..new.issue(NodeId(2)) }, Some(&own)).unwrap();
+    let server = start(&env, routes(), new.node(&env, 1)).await;
+    assert!(ping(&Peers::new(env.clone(), thief.clone()), &server.address).await.is_err());
+    let posing = start(&env, routes(), thief).await;
+    for caller in [new.node(&env, 1), RpcIdentity::joining(&env, new.fingerprint())] {
+        assert!(join(&Peers::new(env.clone(), caller), &posing.address).await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn a_removed_node_is_refused_on_its_open_connections() {
+    let (env, authority, (remove, is_removed)) = (Env::real(), Authority::of(OURS), watch::channel(false));
+    let removed = ashlar_rpc::Removed {
+        is_refused: Arc::new(move |node, _| node == NodeId(2) && *is_removed.borrow()),
+        is_exempt: |method| method == Method(2),
+    };
+    let server =
+        start(&env, routes().calls(2..=2, Arc::new(Who)).refuse(removed), authority.node(&env, 1)).await;
+    let [gone, member] = [2, 3].map(|node| Peers::new(env.clone(), authority.node(&env, node)));
+    assert!(ping(&gone, &server.address).await.is_ok() && who(&gone, &server.address).await.is_ok());
+    remove.send_replace(true);
+    for refusal in
+        [ping(&gone, &server.address).await.unwrap_err(), who(&gone, &server.address).await.unwrap_err()]
+    {
+        assert!(never_sent(&refusal) && refusal.message().contains("node 2 was removed"), "{refusal:?}");
+    }
+    assert!(gone.call(&server.address, Method(2), Bytes::new(), LIMIT).await.is_ok());
+    assert!(who(&member, &server.address).await.is_ok());
+}
