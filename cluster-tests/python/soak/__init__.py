@@ -1,0 +1,1 @@
+"""The soak: five nodes under mixed clients and faults for hours."""
