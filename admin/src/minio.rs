@@ -6,6 +6,8 @@
 mod accounts;
 mod calls;
 mod cluster;
+#[cfg(test)]
+mod fuzz;
 mod groups;
 mod policies;
 mod policy_text;

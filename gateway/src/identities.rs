@@ -8,6 +8,8 @@ pub mod binding;
 mod browser;
 mod claims;
 mod credentials;
+#[cfg(test)]
+mod fuzz;
 mod issuer;
 mod jwt;
 mod ldap;

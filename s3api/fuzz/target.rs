@@ -11,12 +11,16 @@ mod protocol {
 use protocol::{client, clock, memory};
 
 #[path = "../tests/fuzz"]
+#[allow(dead_code, reason = "`cargo test` generates the seeds")]
 mod fuzz {
+    pub(crate) mod archives;
     pub(crate) mod chunks;
     pub(crate) mod door;
     pub(crate) mod forms;
     pub(crate) mod mutator;
     pub(crate) mod policies;
+    pub(crate) mod proxies;
+    pub(crate) mod replicas;
     pub(crate) mod requests;
     pub(crate) mod signatures;
     pub(crate) mod text;
@@ -47,6 +51,9 @@ doors! {
     policy Policy;
     document Document;
     request Request;
+    tar Tar;
+    replica Replica;
+    proxy Proxy;
 }
 
 /// Changes `input[..len]` in place and gives the new length.

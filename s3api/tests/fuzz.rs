@@ -2,7 +2,7 @@
 //!
 //! `cargo test` replays `fuzz/corpus`, which holds valid inputs and every one that was ever found, then mutates them a fixed
 //! number of times; `s3api/fuzz` runs the same doors under libFuzzer for as long as one likes. `ASHLAR_FUZZ_SEED` sets
-//! the seed, `ASHLAR_FUZZ_CASES` how many mutations each door gets.
+//! the seed, `ASHLAR_FUZZ_CASES` or `ASHLAR_FUZZ_SECONDS` the length of each target's run.
 
 #![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
 
@@ -19,11 +19,15 @@ use protocol::{client, clock, memory};
 
 #[cfg(test)]
 mod fuzz {
+    mod archives;
+    mod campaign;
     mod chunks;
     mod door;
     mod forms;
     mod mutator;
     mod policies;
+    mod proxies;
+    mod replicas;
     mod requests;
     mod signatures;
     mod text;

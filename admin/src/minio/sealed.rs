@@ -29,7 +29,7 @@ const FRAGMENT_LEN: usize = 16 << 10;
 /// Python's client opens only the two with Argon2id.
 const ARGON2_AES: u8 = 0;
 const ARGON2_CHACHA: u8 = 1;
-const PBKDF2_AES: u8 = 2;
+pub(super) const PBKDF2_AES: u8 = 2;
 const ARGON2_KIB: u32 = 64 << 10;
 const ARGON2_LANES: u32 = 4;
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(8192).expect("it is not zero");
@@ -93,7 +93,7 @@ impl Key {
         header
     }
 
-    fn derive(header: [u8; Self::HEADER_LEN], secret: &str) -> Option<Self> {
+    pub(super) fn derive(header: [u8; Self::HEADER_LEN], secret: &str) -> Option<Self> {
         let (salt, id, mut key) = (&header[..SALT_LEN], header[SALT_LEN], Zeroizing::new([0; 32]));
         if id == PBKDF2_AES {
             pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, PBKDF2_ROUNDS, salt, secret.as_bytes(), &mut *key);

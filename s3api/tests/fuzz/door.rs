@@ -1,6 +1,6 @@
 //! The doors for bytes of clients.
 
-use super::{chunks, forms, policies, requests, signatures};
+use super::{archives, chunks, forms, policies, proxies, replicas, requests, signatures};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Door {
@@ -12,11 +12,14 @@ pub(crate) enum Door {
     Policy,
     Document,
     Request,
+    Tar,
+    Replica,
+    Proxy,
 }
 
 impl Door {
-    /// Takes an input and says what went wrong.
-    pub(crate) fn run(self, input: &[u8]) -> Result<(), String> {
+    /// Whether the input was accepted, which is always `true` for a text target. The error names a violated property.
+    pub(crate) fn run(self, input: &[u8]) -> Result<bool, String> {
         match self {
             Self::Header => signatures::header(input),
             Self::Presigned => signatures::presigned(input),
@@ -25,6 +28,10 @@ impl Door {
             Self::FormPolicy => forms::policy(input),
             Self::Policy => policies::run(input),
             Self::Document | Self::Request => requests::run(input),
+            Self::Tar => return archives::run(input),
+            Self::Replica => return replicas::run(input),
+            Self::Proxy => return proxies::run(input),
         }
+        .map(|()| true)
     }
 }

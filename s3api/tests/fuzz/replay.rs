@@ -1,69 +1,33 @@
-//! The corpus, and mutations of it.
+//! The corpus and the generated seeds, and mutations of them.
 
 use super::{
+    archives,
+    campaign::{self, Format},
     door::Door,
-    mutator::{Dice, mutate},
+    proxies, replicas,
 };
-use std::{panic, path::PathBuf, time::Duration};
+use std::path::Path;
 
-const SEED: u64 = 0x5eed_0000_0003_0000;
-const CASES: u64 = 3000;
-/// Longest input that comes of a mutation.
-const LEN_MAX: usize = 4096;
-/// Of the processor, for one input.
-const TIME_MAX: Duration = Duration::from_secs(1);
-
-fn number(variable: &str, default: u64) -> u64 {
-    match std::env::var(variable) {
-        Ok(text) => text.parse().unwrap_or_else(|error| panic!("{variable}: {error}")),
-        Err(_) => default,
-    }
-}
-
-/// By name.
-fn corpus(folder: &str) -> Vec<(PathBuf, Vec<u8>)> {
-    let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(folder);
-    let mut paths: Vec<PathBuf> =
-        std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+/// The files of a folder of the corpus, by name. A target with generated seeds has one only after its first failure.
+fn corpus(folder: &str) -> Vec<Vec<u8>> {
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz/corpus").join(folder);
+    let mut paths = Vec::from_iter(dir.read_dir().into_iter().flatten().map(|entry| entry.unwrap().path()));
     paths.sort();
-    paths.into_iter().map(|path| (path.clone(), std::fs::read(path).unwrap())).collect()
-}
-
-/// What this thread has run, as the scheduler counts it: the load of others is not an input's slowness. Zero on systems
-/// that do not tell.
-fn processor_time() -> Duration {
-    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
-    Duration::from_nanos(stat.split(' ').next().and_then(|time| time.parse().ok()).unwrap_or(0))
+    paths.into_iter().map(|path| std::fs::read(path).unwrap()).collect()
 }
 
 pub(super) fn run(door: Door, input: &[u8]) -> Result<(), String> {
-    let began = processor_time();
-    panic::catch_unwind(|| door.run(input)).unwrap_or_else(|_| Err("it panicked".to_owned()))?;
-    let took = processor_time().saturating_sub(began);
-    if took > TIME_MAX { Err(format!("it took {took:?}")) } else { Ok(()) }
+    campaign::bounded(|| door.run(input)).map(drop)
 }
 
-fn fuzz(door: Door, folder: &str) {
-    let corpus = corpus(folder);
-    assert!(!corpus.is_empty());
-    for (path, input) in &corpus {
-        if let Err(reason) = run(door, input) {
-            panic!("{}: {reason}", path.display());
-        }
+/// Also saves the seeds, as a corpus for libFuzzer.
+fn fuzz_binary(door: Door, folder: &str, seeds: Vec<Vec<u8>>, cases: u64) {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("seeds").join(folder);
+    std::fs::create_dir_all(&dir).unwrap();
+    for (number, seed) in seeds.iter().enumerate() {
+        std::fs::write(dir.join(number.to_string()), seed).unwrap();
     }
-    let (seed, cases) = (number("ASHLAR_FUZZ_SEED", SEED), number("ASHLAR_FUZZ_CASES", CASES));
-    for number in (0..cases).map(|case| seed.wrapping_add(case)) {
-        let mut dice = Dice::new(number);
-        let mut input = corpus[dice.below(corpus.len())].1.clone();
-        let other = &corpus[dice.below(corpus.len())].1;
-        mutate(&mut input, other, LEN_MAX, &mut dice);
-        if let Err(reason) = run(door, &input) {
-            let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{folder}-{number:016x}"));
-            std::fs::write(&path, &input).unwrap();
-            let again = format!("ASHLAR_FUZZ_SEED={number} cargo test -p ashlar-s3api --test fuzz");
-            panic!("kept as {}: {reason}\n{again}", path.display());
-        }
-    }
+    campaign::fuzz(folder, Format::Binary, &[seeds, corpus(folder)].concat(), cases, |input| door.run(input));
 }
 
 macro_rules! doors {
@@ -71,7 +35,7 @@ macro_rules! doors {
         $(
             #[test]
             fn $test() {
-                fuzz(Door::$door, $folder);
+                campaign::fuzz($folder, Format::Text, &corpus($folder), 3000, |input| Door::$door.run(input));
             }
         )*
     };
@@ -86,4 +50,19 @@ doors! {
     Policy "policy" policies_say_nothing_too_early;
     Document "document" documents_are_kept_as_they_are_got_or_refused;
     Request "request" requests_are_answered_or_refused;
+}
+
+#[test]
+fn tar_archives_give_the_same_objects_however_they_are_compressed_or_split() {
+    fuzz_binary(Door::Tar, "tar", archives::seeds(), 250);
+}
+
+#[test]
+fn replica_messages_arrive_as_they_were_sent_or_not_at_all() {
+    fuzz_binary(Door::Replica, "replica", replicas::seeds(), 2000);
+}
+
+#[test]
+fn proxy_headers_are_read_to_their_end_and_no_further() {
+    fuzz_binary(Door::Proxy, "proxy", proxies::seeds(), 10_000);
 }

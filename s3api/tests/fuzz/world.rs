@@ -34,7 +34,7 @@ const OWNERSHIP: &str =
 const POLICY: &str = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"s3:PutObject","Resource":"arn:aws:s3:::bucket/*"}}"#;
 
 pub(crate) struct World {
-    client: Client,
+    pub(crate) client: Client,
     runtime: Runtime,
 }
 
@@ -114,9 +114,14 @@ impl World {
         request.headers_mut().insert("host", http::HeaderValue::from_static("s3.test"));
         let len = request.body().len().into();
         request.headers_mut().insert("content-length", len);
+        self.send_signed(request, usize::MAX)
+    }
+
+    /// Signs the request as the owner of the bucket.
+    pub(crate) fn send_signed(&self, mut request: Request<Bytes>, piece_len: usize) -> Result<Reply, String> {
         let payload = SignedPayload::of(request.body());
         main_signer().sign(&mut request, START, &payload).map_err(|error| error.to_string())?;
-        self.send(&request, usize::MAX)
+        self.send(&request, piece_len)
     }
 
     /// What the object holds by now; `None` if it is gone.

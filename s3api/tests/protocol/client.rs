@@ -1,7 +1,7 @@
 //! A client that signs requests and hands them to the service.
 
 #[path = "client/replication.rs"]
-mod replication;
+pub(crate) mod replication;
 
 use crate::{
     clock::TestClock,
@@ -53,6 +53,7 @@ pub(crate) struct Client {
     pub(crate) service: Arc<S3Service>,
     pub(crate) backend: Arc<Memory>,
     pub(crate) clock: TestClock,
+    pub(crate) replication: Arc<replication::Documents>,
 }
 
 /// A request under construction.
@@ -82,9 +83,10 @@ impl Client {
         let backend = Arc::new(Memory::default());
         let clock = TestClock::default();
         let env = Env { clock: Arc::new(clock.clone()), rng: Arc::new(Counting::default()), ..Env::real() };
-        let config = S3Config { replication: Some(Arc::new(replication::Documents::default())), ..config };
+        let replication = Arc::new(replication::Documents::default());
+        let config = S3Config { replication: Some(Arc::clone(&replication) as _), ..config };
         let service = Arc::new(S3Service::new(Arc::clone(&backend) as Arc<dyn Backend>, env, config));
-        Self { service, backend, clock }
+        Self { service, backend, clock, replication }
     }
 
     /// With a bucket named `bucket`.

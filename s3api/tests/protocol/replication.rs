@@ -20,6 +20,8 @@ async fn a_replica_s_message_is_only_the_one_that_its_signed_header_names() {
     assert_eq!(send(&signed).await.status, 200);
     assert_eq!(send(&other).await.code(), "InvalidRequest");
     assert_eq!(send(&[]).await.code(), "InvalidRequest");
+    let probe = Message::Probe { has_locks: false };
+    assert_eq!(client.replication.take_received(), Some((probe, None, Vec::new())));
 }
 
 #[tokio::test]
