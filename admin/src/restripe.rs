@@ -100,7 +100,7 @@ pub(crate) async fn counted(running: &Running) -> Result<Sizes, Status> {
         }
     }
     Err(Status::unavailable(
-        "the data is still being counted; try again when `ashlar jobs` shows `size-count` as idle",
+        "the data is still being counted; try again when `ashlar jobs --all` shows `size-count` as idle",
     ))
 }
 

@@ -1,31 +1,12 @@
 //! The command line: parses arguments, calls a node and prints the result.
 
-#![allow(
-    clippy::print_stdout,
+#![deny(
     clippy::print_stderr,
-    reason = "this module is the only one that prints for users"
+    reason = "the macros of `std` panic on a closed pipe; `output` has those to use"
 )]
 
-/// Like `std::println!`, but escapes control characters in its arguments, line breaks included, and does not
-/// panic if a reader such as `head` closes the pipe. Use `print_text` for several lines.
-macro_rules! println {
-    () => {
-        $crate::cli::print_line("", format_args!(""))
-    };
-    ($format:literal $($arguments:tt)*) => {
-        $crate::cli::print_line($format, format_args!($format $($arguments)*))
-    };
-}
-
-/// Like `std::eprintln!`, but escapes control characters. Line breaks stay: errors can have several lines.
-macro_rules! eprintln {
-    () => {
-        std::eprintln!()
-    };
-    ($($text:tt)*) => {
-        std::eprintln!("{}", $crate::cli::escape::lines(&format!($($text)*)))
-    };
-}
+#[macro_use]
+mod output;
 
 mod apply;
 mod audit;
@@ -40,6 +21,8 @@ mod dev;
 mod drive;
 mod escape;
 mod group;
+mod habits;
+mod help;
 mod history;
 mod idp;
 mod import;
@@ -60,6 +43,7 @@ mod preflight;
 mod ranges;
 mod recovery_key;
 mod remote;
+mod replace_ca;
 mod replication;
 mod restore;
 mod restore_drives;
@@ -82,19 +66,25 @@ mod usage;
 mod user;
 mod version;
 
-use crate::metrics_server;
+use crate::{core_dumps, metrics_server};
 use ashlar_member::cluster::settings::duration::parse_duration;
 use ashlar_runtime::RealDisk;
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use connection::Admin;
 use futures_util::{TryFutureExt, future::LocalBoxFuture};
 use logging::log;
-use std::{fmt, future::ready, io, process::ExitCode};
+use output::{print_json, print_text};
+use std::{ffi::OsString, future::ready, process::ExitCode};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// The widest that help gets, in columns.
+const HELP_WIDTH_MAX: usize = 110;
+/// The exit code for a command line that does not parse, as clap has it.
+const USAGE_ERROR: u8 = 2;
 
 /// Run and administer Ashlar, an S3-compatible object store for your own machines.
 #[derive(Parser)]
-#[command(name = "ashlar", version = env!("ASHLAR_VERSION"), max_term_width = 110)]
+#[command(name = "ashlar", version = env!("ASHLAR_VERSION"), max_term_width = HELP_WIDTH_MAX)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -156,7 +146,7 @@ enum Command {
     /// Announce planned downtime, so that it does not start a rebuild.
     #[command(subcommand)]
     Maintenance(maintenance::Maintenance),
-    /// Inspect and recover metadata groups.
+    /// Inspect and recover metadata groups. For groups of users, see `ashlar user group`.
     #[command(subcommand)]
     Group(group::Group),
     /// Benchmark any S3 store: throughput, latency and bottlenecks.
@@ -236,7 +226,17 @@ enum Command {
 
 /// Runs the command given in the process's arguments.
 pub fn main() -> ExitCode {
-    let cli = Cli::parse_from(connection::flags_behind(std::env::args_os()));
+    // Before any secret is read. Every command may hold one, if only the access key in its environment.
+    if let Err(error) = core_dumps::forbid_unless_enabled() {
+        eprintln!("ashlar: {error:#}");
+        return ExitCode::FAILURE;
+    }
+    let line = connection::flags_behind(std::env::args_os());
+    let cli = match command().try_get_matches_from(&line).and_then(|matches| Cli::from_arg_matches(&matches))
+    {
+        Ok(cli) => cli,
+        Err(error) => return usage_error(&line, &error),
+    };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -245,12 +245,26 @@ pub fn main() -> ExitCode {
         }
     };
     match runtime.block_on(async { run(cli.command).await }) {
+        Ok(code) if code == ExitCode::SUCCESS && output::is_lost() => ExitCode::FAILURE,
         Ok(code) => code,
         Err(error) => {
             eprintln!("ashlar: {error:#}");
             ExitCode::FAILURE
         }
     }
+}
+
+fn command() -> clap::Command {
+    help::with_headings(Cli::command(), HELP_WIDTH_MAX)
+}
+
+/// Reports a line that did not parse. Clap counts `--help` and `--version` among those.
+fn usage_error(line: &[OsString], error: &clap::Error) -> ExitCode {
+    let Some(hint) = habits::hint(line.get(1..).unwrap_or_default(), error) else { error.exit() };
+    // The hint replaces clap's guesses, which follow the first paragraph.
+    let message = error.to_string();
+    eprintln!("{}\n\nhint: {hint}", message.split("\n\n").next().unwrap_or_default());
+    ExitCode::from(USAGE_ERROR)
 }
 
 /// Each command is boxed. One future for all would be recompiled whole when any of them changes.
@@ -435,37 +449,9 @@ fn joined(names: &[String]) -> String {
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
-/// Prints a document or a table.
-fn print_text(text: &str) -> anyhow::Result<()> {
-    print_bytes(escape::lines(text).as_bytes())
-}
-
-fn print_json<T: serde::Serialize>(value: &T) -> anyhow::Result<()> {
-    let text = escape::json(&serde_json::to_string_pretty(value)?) + "\n";
-    print_bytes(text.as_bytes())
-}
-
-fn print_bytes(bytes: &[u8]) -> anyhow::Result<()> {
-    match io::Write::write_all(&mut io::stdout(), bytes) {
-        // The reader, such as `head`, closed the pipe.
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        written => Ok(written?),
-    }
-}
-
-/// Exits if the write fails, for example on a full disk: the output would otherwise be lost silently.
-fn print_line(format: &str, line: fmt::Arguments<'_>) {
-    let line = escape::formatted(format, &line.to_string());
-    if let Err(error) = print_bytes(format!("{line}\n").as_bytes()) {
-        eprintln!("ashlar: cannot write to standard output: {error}");
-        std::process::exit(1);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn the_command_line_is_well_formed() {
@@ -504,5 +490,21 @@ mod tests {
         let parses = |line: &str| Cli::try_parse_from(line.split(' ')).is_ok();
         assert!(parses("ashlar user create alice") && parses("ashlar user add --id alice"));
         assert!(!parses("ashlar user create") && !parses("ashlar user create alice --id bob"));
+    }
+
+    #[test]
+    fn a_user_is_an_argument_or_an_option_but_not_both() {
+        let parses = |line: String| Cli::try_parse_from(line.split(' ')).is_ok();
+        for start in
+            ["user key add", "user group add g", "user group remove g", "policy attach p", "policy detach p"]
+        {
+            for (rest, is_valid) in
+                [(" alice", true), (" --user alice", true), ("", false), (" alice --user bob", false)]
+            {
+                assert_eq!(parses(format!("ashlar {start}{rest}")), is_valid, "{start}{rest}");
+            }
+        }
+        assert!(parses("ashlar policy attach p --group g".into()));
+        assert!(!parses("ashlar policy attach p alice --group g".into()));
     }
 }

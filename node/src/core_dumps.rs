@@ -12,7 +12,7 @@ use std::env;
 const VARIABLE: &str = "ASHLAR_CORE_DUMPS";
 
 /// The limits of the process stay as they are, so an operator who enables dumps sets `RLIMIT_CORE` as usual.
-pub fn forbid_unless_enabled() -> anyhow::Result<()> {
+pub(crate) fn forbid_unless_enabled() -> anyhow::Result<()> {
     match env::var_os(VARIABLE).unwrap_or_default().to_str() {
         Some("1") => Ok(()),
         Some("" | "0") => {

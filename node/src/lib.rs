@@ -2,7 +2,7 @@
 
 pub mod cli;
 pub mod compose;
-pub mod core_dumps;
+mod core_dumps;
 mod huge_pages;
 pub mod inspect;
 mod log_level;

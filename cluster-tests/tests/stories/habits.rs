@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{
-    cli, client, content::Content, dev::Dev, operator::Operator, process::Signal, story::Story,
+    cli, client, content::Content, dev::Dev, node::Node, operator::Operator, process::Signal, story::Story,
 };
 use std::path::Path;
 
@@ -14,6 +14,9 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     let operator = Operator::at_socket(&store)?;
     ensure!(operator.text(&["version"]).await?.starts_with("ashlar "), "no version");
     users(&operator).await?;
+    rights(&operator).await?;
+    internals(&operator).await?;
+    join_at_the_s3_port(story, &operator, &store.node()?.s3).await?;
     hardware(&operator, store.node()?.drives.len()).await?;
 
     operator.text(&["bucket", "create", "s3://photos", "--owner", "alice"]).await?;
@@ -32,6 +35,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     let (access_key, secret_key) = store.keys();
     let remote = Operator::with_keys(&store, access_key, secret_key)?;
     remote.text(&["--endpoint", &endpoint, "bucket", "rm", "s3://photos"]).await?;
+    remote.text(&["--endpoint-url", &endpoint, "user", "ls"]).await?;
     let variables = [
         ("ASHLAR_ENDPOINT", endpoint.as_str()),
         ("AWS_ACCESS_KEY_ID", access_key),
@@ -59,6 +63,52 @@ async fn users(operator: &Operator) -> Result<()> {
         operator.refused(words, "access keys are under `ashlar user`").await?;
     }
     Ok(())
+}
+
+async fn rights(operator: &Operator) -> Result<()> {
+    let words = |line: &'static str| Vec::from_iter(line.split(' '));
+    for line in [
+        "user create carol",
+        "user key add carol",
+        "user group create staff",
+        "user group add staff carol",
+        "policy attach readwrite carol",
+    ] {
+        operator.text(&words(line)).await?;
+    }
+    let carol = operator.json(&words("user info carol")).await?;
+    ensure!(carol["access_keys"][1].is_string(), "{carol}");
+    ensure!(carol["groups"][0] == "staff" && carol["policies"][0] == "readwrite", "{carol}");
+    operator.text(&words("user group remove staff carol")).await?;
+    operator.text(&words("policy detach readwrite carol")).await?;
+    let carol = operator.json(&words("user info carol")).await?;
+    ensure!(carol["groups"][0].is_null() && carol["policies"][0].is_null(), "{carol}");
+
+    let hinted = operator.run(&words("bucket create versioned --versioning")).await?;
+    let message = String::from_utf8_lossy(&hinted.stderr);
+    ensure!(hinted.status.code() == Some(2) && message.contains("put-bucket-versioning"), "{hinted:?}");
+    Ok(())
+}
+
+/// `status` and `jobs` show internals only on request.
+async fn internals(operator: &Operator) -> Result<()> {
+    for (command, flag, internal) in [("status", "--verbose", " TERM "), ("jobs", "--all", "\nrewrap ")] {
+        let (short, long) = (operator.text(&[command]).await?, operator.text(&[command, flag]).await?);
+        ensure!(long.contains(internal) && !short.contains(internal), "{short}{long}");
+    }
+    Ok(())
+}
+
+async fn join_at_the_s3_port(story: &Story, operator: &Operator, url: &str) -> Result<()> {
+    let mut newcomer = Node::prepare(story.dir().join("newcomer"), 1)?;
+    newcomer.spawn()?;
+    newcomer.wait_ready().await?;
+    let token = cli::text(&operator.json(&["cluster", "token"]).await?, "join_token")?;
+    for peer in [url, url.trim_start_matches("http://")] {
+        let join = ["cluster", "join", "--peer", peer, "--token", &token];
+        cli::refused(&newcomer.admin(), &join, "not its S3 endpoint").await?;
+    }
+    newcomer.stop().await
 }
 
 async fn hardware(operator: &Operator, drive_count: usize) -> Result<()> {

@@ -21,7 +21,7 @@ use http::{Request, Uri, uri::Authority};
 use serde::{Deserialize, Serialize};
 use std::{
     ffi::OsString,
-    io::{self, IsTerminal, Write},
+    io::{self, IsTerminal},
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -409,8 +409,7 @@ fn show(progress: &Progress) {
     } else {
         format!("{step}  {percent:.0} %")
     };
-    // A lost progress line does no harm.
-    let _ = write!(io::stderr(), "\r\x1b[K{line}");
+    eprint!("\r\x1b[K{line}");
 }
 
 fn print_run(report: &Report) -> anyhow::Result<()> {

@@ -59,7 +59,7 @@ pub(super) struct Admin {
     admin: Option<PathBuf>,
     /// Connect to a node's S3 endpoint, https://HOST:PORT. Without a scheme, uses http for loopback and https
     /// otherwise. Signs with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or the keys of AWS_PROFILE.
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", alias = "endpoint-url")]
     endpoint: Option<String>,
     /// Print one JSON document.
     #[arg(long)]
@@ -67,7 +67,8 @@ pub(super) struct Admin {
 }
 
 /// Flags that may precede the command, as in `ashlar --endpoint URL status`, and whether each takes a value.
-const BEFORE: [(&str, bool); 3] = [("--admin", true), ("--endpoint", true), ("--json", false)];
+const BEFORE: [(&str, bool); 4] =
+    [("--admin", true), ("--endpoint", true), ("--endpoint-url", true), ("--json", false)];
 
 /// Moves those flags after the command, where each command defines them.
 pub(super) fn flags_behind(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {

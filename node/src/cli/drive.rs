@@ -15,13 +15,7 @@ use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, Env};
 use ashlar_storage::{OfflineDrive, VerifyProgress};
 use clap::{Args, Subcommand};
-use std::{
-    io::{IsTerminal, Write},
-    path::PathBuf,
-    process::ExitCode,
-    sync::Arc,
-    time::Duration,
-};
+use std::{io::IsTerminal, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
 
 const DAMAGED: u8 = 1;
 const NOT_OPENED: u8 = 2;
@@ -468,13 +462,7 @@ impl Progress {
         }
         (self.shown, self.wrote) = (now, true);
         let line = progress_line(done, self.bytes_total, now.saturating_sub(self.began));
-        // A failure to write to standard error cannot be reported.
-        let mut stderr = std::io::stderr().lock();
-        let _ = if self.on_terminal {
-            write!(stderr, "\r\x1b[K{line}").and_then(|()| stderr.flush())
-        } else {
-            writeln!(stderr, "{line}")
-        };
+        if self.on_terminal { eprint!("\r\x1b[K{line}") } else { eprintln!("{line}") }
     }
 
     /// Clears the progress line.

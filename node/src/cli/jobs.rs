@@ -2,15 +2,20 @@
 
 mod table;
 
-use super::{Admin, escape, parse_duration, print_bytes, print_json, print_text};
+use super::{
+    Admin, escape,
+    output::{Reader, print_bytes, say},
+    parse_duration, print_json, print_text,
+};
 use ashlar_member::{cluster::settings::duration::show_duration, text::utc_minute};
 use ashlar_proto::admin as wire;
 use ashlar_runtime::{Clock, RealClock};
 use clap::{Args, Subcommand};
 use std::{
-    io::{self, IsTerminal, Write},
+    io::{self, IsTerminal},
     time::Duration,
 };
+use table::Rows;
 
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 /// Moves the cursor to the top left and erases the screen.
@@ -27,7 +32,7 @@ pub(super) struct Jobs {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Show all jobs; the same as without a command.
+    /// Show the jobs that are not idle; the same as without a command.
     #[command(visible_alias = "ls", aliases = ["status", "show"])]
     List(List),
     /// Pause a job on all nodes. Steps in progress end first.
@@ -43,13 +48,16 @@ struct List {
     /// Refresh every two seconds until interrupted. With --json, print one document per line.
     #[arg(long, short)]
     watch: bool,
+    /// Also show idle jobs. --json always has them.
+    #[arg(long, short)]
+    all: bool,
     #[command(flatten)]
     admin: Admin,
 }
 
 #[derive(Args)]
 struct Named {
-    /// The job's name, as `ashlar jobs` shows it.
+    /// The job's name, as `ashlar jobs --all` shows it.
     name: String,
     #[command(flatten)]
     admin: Admin,
@@ -68,10 +76,13 @@ struct Pause {
 impl Jobs {
     pub(super) async fn run(self) -> anyhow::Result<()> {
         match self.command.unwrap_or(Command::List(self.list)) {
-            Command::List(List { watch: true, admin }) => watch(&admin).await,
-            Command::List(List { watch: false, admin }) => {
+            Command::List(List { watch: is_watched, all, admin }) => {
+                let rows = if all { Rows::All } else { Rows::NotIdle };
+                if is_watched {
+                    return watch(&admin, rows).await;
+                }
                 let reply = admin.ask(wire::JobsRequest {}).await?;
-                if admin.json { print_json(&reply) } else { print_text(&table::show(&reply)) }
+                if admin.json { print_json(&reply) } else { print_text(&table::show(&reply, rows)) }
             }
             Command::Pause(Pause { job: Named { name, admin }, time }) => {
                 anyhow::ensure!(time.is_none_or(|time| !time.is_zero()), "--for must be longer than 0");
@@ -119,24 +130,23 @@ fn print_change(
 }
 
 /// Once it has shown the table, it outlasts a restart of the node. It ends when its reader has gone.
-async fn watch(admin: &Admin) -> anyhow::Result<()> {
+async fn watch(admin: &Admin, rows: Rows) -> anyhow::Result<()> {
     let (clock, is_terminal) = (RealClock::new(), io::stdout().is_terminal());
     let mut reply = Ok(admin.ask(wire::JobsRequest {}).await?);
     loop {
         if is_terminal && !admin.json {
-            print_bytes(CLEAR)?;
+            print_bytes(CLEAR);
         }
         let text = match &reply {
             Ok(reply) if admin.json => escape::json(&serde_json::to_string(reply)?) + "\n",
-            Ok(reply) => escape::lines(&table::show(reply)).into_owned() + "\n",
+            Ok(reply) => escape::lines(&table::show(reply, rows)).into_owned() + "\n",
             Err(error) => {
                 eprintln!("ashlar: {error:#}");
                 String::new()
             }
         };
-        match io::stdout().write_all(text.as_bytes()) {
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(()),
-            written => written?,
+        if say(text.as_bytes())? == Reader::Gone {
+            return Ok(());
         }
         clock.sleep(WATCH_INTERVAL).await;
         reply = admin.ask(wire::JobsRequest {}).await;

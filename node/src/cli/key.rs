@@ -55,7 +55,7 @@ pub(super) enum Key {
 const ACCESS_KEYS: &str = "\
 `ashlar key` manages encryption keys. S3 access keys are under `ashlar user`:
   ashlar user create NAME             create a user with an access key
-  ashlar user key add --user NAME     add an access key to a user
+  ashlar user key add NAME            add an access key to a user
   ashlar user list                    list users and their access keys
   ashlar user key delete ACCESS_KEY   delete an access key
 To create an encryption key, run `ashlar key new`.";

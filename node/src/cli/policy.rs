@@ -17,6 +17,7 @@ use std::path::PathBuf;
 #[derive(Subcommand)]
 pub(super) enum Policy {
     /// Create or replace a policy. The change applies to its users immediately.
+    #[command(visible_aliases = ["create", "add"])]
     Put(Put),
     /// List the names of all policies.
     #[command(visible_alias = "ls")]
@@ -70,7 +71,10 @@ pub(super) struct OfUser {
     /// Policy name.
     name: String,
     /// ID of the user.
-    #[arg(long, required_unless_present = "group", conflicts_with = "group")]
+    #[arg(value_name = "USER", required_unless_present_any = ["user", "group"], conflicts_with_all = ["user", "group"])]
+    id: Option<String>,
+    /// Give the user as an option instead.
+    #[arg(long, conflicts_with = "group")]
     user: Option<String>,
     /// Name of the group.
     #[arg(long)]
@@ -150,8 +154,8 @@ impl Policy {
 
 impl OfUser {
     async fn attach(self) -> anyhow::Result<()> {
-        let Self { name, user, group, admin } = self;
-        let Some(user) = user else {
+        let Self { name, id, user, group, admin } = self;
+        let Some(user) = id.or(user) else {
             let request =
                 wire::SetGroupPolicyRequest { group: group.unwrap_or_default(), policy: name, remove: false };
             return print_updated(&admin, &admin.change(request).await?, "the group already has the policy");
@@ -173,8 +177,8 @@ impl OfUser {
     }
 
     async fn detach(self, if_exists: bool) -> anyhow::Result<()> {
-        let Self { name, user, group, admin } = self;
-        let Some(user) = user else {
+        let Self { name, id, user, group, admin } = self;
+        let Some(user) = id.or(user) else {
             let request =
                 wire::SetGroupPolicyRequest { group: group.unwrap_or_default(), policy: name, remove: true };
             return print_taken(

@@ -2,7 +2,7 @@
 
 mod service_user;
 
-use super::{Hangup, Signals, print_json};
+use super::{Hangup, Signals, print_json, print_text};
 use ashlar_member::config::{Config, default_memory_limit};
 use ashlar_preflight::{
     Request,
@@ -15,7 +15,7 @@ use ashlar_runtime::Env;
 use clap::Args;
 use service_user::ServiceUser;
 use std::{
-    io::{self, IsTerminal, Write},
+    io::{self, IsTerminal},
     net::{IpAddr, SocketAddr},
     os::unix::fs::{MetadataExt, lchown},
     path::{Path, PathBuf},
@@ -88,8 +88,6 @@ impl Preflight {
         let mut report = ashlar_preflight::run(&env, &System::real(), &request, &mut |next| {
             if on_terminal {
                 eprint!("\r\x1b[Kmeasuring {next}");
-                // A failure to write to standard error cannot be reported.
-                let _ = io::stderr().flush();
             }
         })
         .await;
@@ -147,14 +145,6 @@ impl Preflight {
             peers: self.peer.clone(),
             memory_limit_bytes: config.memory_limit,
         })
-    }
-}
-
-fn print_text(text: &str) -> io::Result<()> {
-    match io::stdout().write_all(super::escape::lines(text).as_bytes()) {
-        // The reader, such as `head`, closed the pipe.
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-        written => written,
     }
 }
 

@@ -1,6 +1,6 @@
 //! `ashlar completions` and `ashlar man`: shell completions and manual pages.
 
-use super::{Cli, print_bytes};
+use super::{Cli, output::print_bytes};
 use anyhow::Context;
 use clap::{Args, CommandFactory};
 use std::path::PathBuf;
@@ -15,7 +15,8 @@ impl Completions {
     pub(super) fn run(self) -> anyhow::Result<()> {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut Cli::command(), "ashlar", &mut script);
-        print_bytes(&script)
+        print_bytes(&script);
+        Ok(())
     }
 }
 

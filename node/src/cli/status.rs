@@ -2,7 +2,11 @@
 
 pub(super) use ashlar_member::size::show_size as size;
 
-use super::{Admin, escape, print_json};
+use super::{
+    Admin, escape,
+    output::{Reader, print_bytes, say},
+    print_json,
+};
 use ashlar_admin::verdict::Level;
 use ashlar_member::{cluster::settings::duration::show_duration, text::utc_day};
 use ashlar_proto::admin as wire;
@@ -33,6 +37,16 @@ pub(super) struct Status {
     /// writes are in danger) or 3 (the node is unreachable).
     #[arg(long, conflicts_with = "watch")]
     check: bool,
+    /// Also show the placement groups, and the leader, voters and Raft term of each metadata group.
+    #[arg(long, short, conflicts_with = "check")]
+    verbose: bool,
+}
+
+/// How much of the cluster's internals the text shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    Normal,
+    Verbose,
 }
 
 impl Status {
@@ -64,11 +78,18 @@ impl Status {
             print_json(&reply)?;
         } else {
             let mut text = Vec::new();
-            if self.check { write_verdict(&mut text, &reply) } else { write_all(&mut text, &reply) }?;
-            // It does not matter if a reader such as `head` has closed the pipe.
-            let _: Reader = say(&escaped(&text))?;
+            if self.check {
+                write_verdict(&mut text, &reply)
+            } else {
+                write_all(&mut text, &reply, self.detail())
+            }?;
+            print_bytes(&escaped(&text));
         }
         Ok(if self.check { ExitCode::from(exit_code(level(&reply))) } else { ExitCode::SUCCESS })
+    }
+
+    fn detail(&self) -> Detail {
+        if self.verbose { Detail::Verbose } else { Detail::Normal }
     }
 
     async fn ask(&self) -> anyhow::Result<wire::StatusReply> {
@@ -82,7 +103,7 @@ impl Status {
             let mut text = Vec::new();
             match &self.ask().await {
                 Ok(reply) if self.admin.json => writeln!(text, "{}", serde_json::to_string(reply)?)?,
-                Ok(reply) if is_terminal => write_all(&mut text, reply)?,
+                Ok(reply) if is_terminal => write_all(&mut text, reply, self.detail())?,
                 Ok(reply) => writeln!(text, "{}", line(reply))?,
                 // The node may be restarting, so keep watching.
                 Err(error) => writeln!(text, "NO ANSWER: {error:#}")?,
@@ -104,26 +125,9 @@ impl Status {
     }
 }
 
-/// The reader of standard output.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reader {
-    There,
-    Gone,
-}
-
 /// Escapes control characters other than line breaks.
 fn escaped(text: &[u8]) -> Vec<u8> {
     escape::lines(&String::from_utf8_lossy(text)).into_owned().into_bytes()
-}
-
-/// Prints with one write, so that the screen does not flicker.
-pub(super) fn say(text: &[u8]) -> io::Result<Reader> {
-    let mut out = io::stdout();
-    match out.write_all(text).and_then(|()| out.flush()) {
-        Ok(()) => Ok(Reader::There),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(Reader::Gone),
-        Err(error) => Err(error),
-    }
 }
 
 /// Cuts the text to a screen of this height and width, keeping the summary at the top. A terminal of unknown
@@ -240,7 +244,8 @@ fn write_archive(out: &mut impl Write, archive: &wire::ArchiveStatus) -> io::Res
     }
 }
 
-fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()> {
+fn write_all(out: &mut impl Write, status: &wire::StatusReply, detail: Detail) -> io::Result<()> {
+    let if_verbose = |text: String| if detail == Detail::Verbose { text } else { String::new() };
     write_verdict(out, status)?;
     if let Some(repairing) = repairing(status) {
         writeln!(out, "{repairing}")?;
@@ -248,10 +253,11 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
     if let Some(progress) = &status.restripe {
         writeln!(out, "{}", restriping(progress))?;
     }
+    let epoch = if_verbose(format!(", map epoch {}", status.map_epoch));
     writeln!(
         out,
-        "\ncluster {} ({}), map epoch {}, feature level {}",
-        status.cluster, status.phase, status.map_epoch, status.feature_level
+        "\ncluster {} ({}){epoch}, feature level {}",
+        status.cluster, status.phase, status.feature_level
     )?;
     if !status.metadata.is_empty() {
         writeln!(out, "{}", status.metadata)?;
@@ -273,22 +279,54 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
         };
         writeln!(out, "{:<5} {state:<9} {until:<19} {labels:<15} {}", node.id, escape::line(&node.s3))?;
     }
-    let label = if status.drives.iter().all(|drive| drive.label.is_empty()) { "" } else { "  LABEL" };
-    writeln!(out, "\nDRIVE NODE  STATE        USED        CAPACITY    SHARDS    PG SLOTS{label}")?;
+    let label = if status.drives.iter().all(|drive| drive.label.is_empty()) { "" } else { "LABEL" };
+    let slots = if_verbose("PG SLOTS  ".to_owned());
+    let heading = format!("DRIVE NODE  STATE        USED        CAPACITY    SHARDS    {slots}{label}");
+    writeln!(out, "\n{}", heading.trim_end())?;
     for drive in &status.drives {
         let line = format!(
-            "{:<5} {:<5} {:<12} {:<11} {:<11} {:<9} {:<9} {}",
+            "{:<5} {:<5} {:<12} {:<11} {:<11} {:<9} {}{}",
             drive.id,
             drive.node,
             drive.condition,
             size(drive.used_bytes),
             size(drive.capacity_bytes),
             drive.shards,
-            drive.slots,
+            if_verbose(format!("{:<9} ", drive.slots)),
             escape::line(&drive.label)
         );
         writeln!(out, "{}", line.trim_end())?;
     }
+    if detail == Detail::Verbose {
+        write_groups(out, status)?;
+    }
+    writeln!(out)?;
+    for wire::Profile { name, domain, label, classes, .. } in &status.profiles {
+        let on = if label.is_empty() { "" } else { " on " };
+        let label = escape::line(label);
+        let classes: String = classes.iter().flat_map(|class| [", ", class]).collect();
+        writeln!(out, "profile {name}{on}{label} over {domain}s{classes}")?;
+    }
+    let placement_groups = if_verbose(format!("{} placement groups; ", status.placement_groups));
+    writeln!(out, "{placement_groups}{} of {} used", size(status.used_bytes), size(status.capacity_bytes))?;
+    if let Some(free) = status.free_bytes {
+        writeln!(out, "room for about {} of objects", size(free))?;
+    }
+    if let Some(wire::HistoryTotals { bytes, deleted_buckets, complete }) = status.history {
+        let bound = if complete { "" } else { "at least " };
+        writeln!(
+            out,
+            "bucket history takes {bound}{}; recoverable deleted buckets: {deleted_buckets}",
+            size(bytes)
+        )?;
+    }
+    if let Some(garbage) = garbage(status) {
+        writeln!(out, "{garbage}")?;
+    }
+    Ok(())
+}
+
+fn write_groups(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()> {
     writeln!(out, "\nGROUP LEADER VOTERS     LEARNERS   TERM   APPLIED    MISSING CROWDED GARBAGE")?;
     for group in &status.groups {
         let work = group.work.as_ref().map_or_else(
@@ -306,34 +344,6 @@ fn write_all(out: &mut impl Write, status: &wire::StatusReply) -> io::Result<()>
             group.term,
             group.last_applied
         )?;
-    }
-    writeln!(out)?;
-    for wire::Profile { name, domain, label, classes, .. } in &status.profiles {
-        let on = if label.is_empty() { "" } else { " on " };
-        let label = escape::line(label);
-        let classes: String = classes.iter().flat_map(|class| [", ", class]).collect();
-        writeln!(out, "profile {name}{on}{label} over {domain}s{classes}")?;
-    }
-    writeln!(
-        out,
-        "{} placement groups; {} of {} used",
-        status.placement_groups,
-        size(status.used_bytes),
-        size(status.capacity_bytes)
-    )?;
-    if let Some(free) = status.free_bytes {
-        writeln!(out, "room for about {} of objects", size(free))?;
-    }
-    if let Some(wire::HistoryTotals { bytes, deleted_buckets, complete }) = status.history {
-        let bound = if complete { "" } else { "at least " };
-        writeln!(
-            out,
-            "bucket history takes {bound}{}; recoverable deleted buckets: {deleted_buckets}",
-            size(bytes)
-        )?;
-    }
-    if let Some(garbage) = garbage(status) {
-        writeln!(out, "{garbage}")?;
     }
     Ok(())
 }
@@ -421,10 +431,29 @@ mod tests {
             });
         }
         let mut text = Vec::new();
-        write_all(&mut text, &status).unwrap();
+        write_all(&mut text, &status, Detail::Verbose).unwrap();
         for line in String::from_utf8(text).unwrap().lines() {
             assert!(line.chars().count() <= 80, "{line}");
         }
+    }
+
+    #[test]
+    fn placement_groups_and_raft_terms_are_shown_only_when_verbose() {
+        let drive = wire::Drive { shards: 7, slots: 4321, label: "cold".into(), ..Default::default() };
+        let groups = vec![wire::Group { term: 8765, ..Default::default() }];
+        let status = wire::StatusReply { drives: vec![drive], groups, ..Default::default() };
+        let [normal, verbose] = [Detail::Normal, Detail::Verbose].map(|detail| {
+            let mut text = Vec::new();
+            write_all(&mut text, &status, detail).unwrap();
+            String::from_utf8(text).unwrap()
+        });
+        for internal in ["PG SLOTS", "4321", "placement groups", "TERM", "8765", "map epoch"] {
+            assert!(
+                verbose.contains(internal) && !normal.contains(internal),
+                "{internal}: {normal}{verbose}"
+            );
+        }
+        assert!(normal.contains("SHARDS    LABEL\n") && normal.contains("7         cold\n"), "{normal}");
     }
 
     #[test]
@@ -448,8 +477,12 @@ mod tests {
             let work = wire::Work { garbage_rows, garbage_bytes, ..Default::default() };
             let verdict = wire::Verdict { work: Some(work), ..Default::default() };
             let mut text = Vec::new();
-            write_all(&mut text, &wire::StatusReply { verdict: Some(verdict), ..Default::default() })
-                .unwrap();
+            write_all(
+                &mut text,
+                &wire::StatusReply { verdict: Some(verdict), ..Default::default() },
+                Detail::Normal,
+            )
+            .unwrap();
             String::from_utf8(text).unwrap()
         };
         assert!(!of(0, Some(0)).contains("garbage collection"));

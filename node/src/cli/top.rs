@@ -1,8 +1,10 @@
 //! `ashlar top`.
 
 use super::{
-    Admin, escape, print_json, print_text, print_warnings,
-    status::{CLEAR, Reader, say, size},
+    Admin, escape,
+    output::{Reader, say},
+    print_json, print_text, print_warnings,
+    status::{CLEAR, size},
     table,
     trace::time,
 };

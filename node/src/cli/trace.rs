@@ -3,8 +3,10 @@
 use super::{
     Admin,
     connection::is_denied,
-    escape, parse_duration, s3_uri,
-    status::{Reader, say, size},
+    escape,
+    output::{Reader, say},
+    parse_duration, s3_uri,
+    status::size,
     table,
 };
 use ashlar_proto::admin::{self as wire, TracedRequest};

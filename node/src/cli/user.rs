@@ -100,10 +100,25 @@ pub(super) enum Key {
 }
 
 #[derive(Args)]
-pub(super) struct AddKey {
-    /// Add the key to the user with this ID.
+struct UserId {
+    /// ID of the user.
+    #[arg(value_name = "USER", required_unless_present = "user", conflicts_with = "user")]
+    id: Option<String>,
+    /// Give the user as an option instead.
     #[arg(long)]
-    user: String,
+    user: Option<String>,
+}
+
+impl UserId {
+    fn get(self) -> String {
+        self.id.or(self.user).expect("the parser requires one of them")
+    }
+}
+
+#[derive(Args)]
+pub(super) struct AddKey {
+    #[command(flatten)]
+    user: UserId,
     /// Use this access key. Default: generated.
     #[arg(long, default_value = "", hide_default_value = true)]
     access_key: String,
@@ -140,7 +155,7 @@ impl User {
             }
             Self::Key(Key::Add(AddKey { user, access_key, secret_key, admin })) => print_key(
                 &admin,
-                &admin.change(wire::AddAccessKeyRequest { user, access_key, secret_key }).await?,
+                &admin.change(wire::AddAccessKeyRequest { user: user.get(), access_key, secret_key }).await?,
             ),
             Self::Key(Key::Delete(DeleteKey { access_key: id, if_exists, admin })) => {
                 print_removed(&admin, admin.change(wire::DeleteAccessKeyRequest { id }).await, if_exists)

@@ -1,4 +1,5 @@
 //! Tests of the node through its public interface.
 
+mod closed_output;
 mod drive_inspect;
 mod server_check;

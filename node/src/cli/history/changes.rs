@@ -2,8 +2,10 @@
 
 use super::time;
 use crate::cli::{
-    Admin, escape, print_warnings, s3_uri,
-    status::{Reader, say, size},
+    Admin, escape,
+    output::{Reader, say},
+    print_warnings, s3_uri,
+    status::size,
 };
 use ashlar_proto::admin as wire;
 use clap::Args;

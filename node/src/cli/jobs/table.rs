@@ -10,12 +10,29 @@ const NONE: &str = "-";
 const YIELDING: &str =
     "repair goes first: routine jobs, such as restripe, wait for it for up to 30s between their steps";
 
-/// The table, then pauses, waits, the text of errors, and the nodes that are not included.
-pub(super) fn show(reply: &wire::JobsReply) -> String {
+/// Which jobs the table has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rows {
+    All,
+    NotIdle,
+}
+
+/// The table and the number of hidden jobs, then pauses, waits, the text of errors, and the nodes that are not included.
+/// The errors of hidden jobs are shown too.
+pub(super) fn show(reply: &wire::JobsReply, wanted: Rows) -> String {
     let ago = |ms: u64| time(reply.now_ms.saturating_sub(ms) / 1000);
     let mut rows = vec![HEADINGS.map(str::to_owned)];
-    rows.extend(reply.jobs.iter().map(|job| row(job, ago)));
-    let mut lines = crate::cli::table::lines(&rows, HEADINGS.len());
+    let shown = reply.jobs.iter().filter(|job| wanted == Rows::All || job.state != "idle");
+    rows.extend(shown.map(|job| row(job, ago)));
+    let shown_count = rows.len() - 1;
+    let mut lines =
+        if shown_count == 0 { Vec::new() } else { crate::cli::table::lines(&rows, HEADINGS.len()) };
+    lines.extend(match (shown_count, reply.jobs.len() - shown_count) {
+        (_, 0) => None,
+        (_, 1) => Some("1 idle job is hidden; `ashlar jobs --all` shows it".to_owned()),
+        (0, hidden) => Some(format!("all {hidden} jobs are idle; `ashlar jobs --all` shows them")),
+        (_, hidden) => Some(format!("{hidden} idle jobs are hidden; `ashlar jobs --all` shows them")),
+    });
     let pauses = reply.jobs.iter().filter(|job| job.paused).map(|job| match job.paused_until_ms {
         Some(until) => format!("{} is paused until {}", job.name, utc_minute(until)),
         None if !job.can_pause => format!("{} is held until `ashlar restore confirm`", job.name),
@@ -80,11 +97,35 @@ mod tests {
     use super::*;
 
     #[test]
+    fn idle_jobs_are_counted_instead_of_listed_but_their_errors_stay() {
+        let job = |name: &str, state: &str| wire::Job {
+            name: name.into(),
+            state: state.into(),
+            ..Default::default()
+        };
+        let failed =
+            wire::Job { last_error: "refused".into(), last_error_ms: Some(0), ..job("events", "idle") };
+        let mut reply = wire::JobsReply { jobs: vec![job("repair", "idle"), failed], ..Default::default() };
+        assert_eq!(
+            show(&reply, Rows::NotIdle),
+            "all 2 jobs are idle; `ashlar jobs --all` shows them\n\nlast error of events, 0s ago: refused\n"
+        );
+        reply.jobs.push(job("scrub", "running"));
+        let text = show(&reply, Rows::NotIdle);
+        assert!(text.contains("\nscrub ") && !text.contains("repair"), "{text}");
+        assert!(text.contains("\n2 idle jobs are hidden"), "{text}");
+        let text = show(&reply, Rows::All);
+        assert!(text.contains("\nrepair ") && !text.contains("--all"), "{text}");
+    }
+
+    #[test]
     fn a_waiting_repair_says_where_its_reason_is() {
         let job =
             |name: &str| wire::Job { name: name.into(), state: "waiting".into(), ..wire::Job::default() };
-        let text =
-            show(&wire::JobsReply { jobs: vec![job("repair"), job("lifecycle")], ..Default::default() });
+        let text = show(
+            &wire::JobsReply { jobs: vec![job("repair"), job("lifecycle")], ..Default::default() },
+            Rows::NotIdle,
+        );
         assert!(text.contains("\nrepair waits for") && !text.contains("lifecycle waits"), "{text}");
     }
 
@@ -102,11 +143,14 @@ mod tests {
             last_error_ms: Some(995_000),
             ..wire::Job::default()
         };
-        let text = show(&wire::JobsReply {
-            jobs: vec![job],
-            missing_nodes: vec!["node 3 is down".into()],
-            now_ms: 1_000_000,
-        });
+        let text = show(
+            &wire::JobsReply {
+                jobs: vec![job],
+                missing_nodes: vec!["node 3 is down".into()],
+                now_ms: 1_000_000,
+            },
+            Rows::NotIdle,
+        );
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[1], "repair  running  9000 shards  10min   12/s  12min    -          5s ago");
         assert_eq!(lines[3], YIELDING);

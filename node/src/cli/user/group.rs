@@ -1,5 +1,6 @@
 //! `ashlar user group`: groups of users.
 
+use super::UserId;
 use crate::cli::{Admin, joined, print_json, print_taken, print_updated};
 use ashlar_proto::admin as wire;
 use clap::{Args, Subcommand};
@@ -48,9 +49,8 @@ pub(in crate::cli) struct Named {
 pub(in crate::cli) struct Member {
     /// Group name.
     name: String,
-    /// ID of the user.
-    #[arg(long)]
-    user: String,
+    #[command(flatten)]
+    user: UserId,
     #[command(flatten)]
     admin: Admin,
 }
@@ -78,12 +78,14 @@ impl Group {
                 print_updated(&admin, &updated, "the group is already enabled")
             }
             Self::Add(Member { name: group, user, admin }) => {
-                let updated =
-                    admin.change(wire::SetGroupMemberRequest { group, user, remove: false }).await?;
+                let updated = admin
+                    .change(wire::SetGroupMemberRequest { group, user: user.get(), remove: false })
+                    .await?;
                 print_updated(&admin, &updated, "the user is already in the group")
             }
             Self::Remove { member: Member { name: group, user, admin }, if_exists } => {
-                let updated = admin.change(wire::SetGroupMemberRequest { group, user, remove: true }).await;
+                let updated =
+                    admin.change(wire::SetGroupMemberRequest { group, user: user.get(), remove: true }).await;
                 print_taken(&admin, updated, if_exists, "the user is not in the group")
             }
             Self::List(admin) => {
