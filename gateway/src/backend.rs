@@ -233,10 +233,11 @@ impl backend::Buckets for NodeBackend {
 
 #[async_trait]
 impl backend::Objects for NodeBackend {
-    async fn put_object(&self, put: PutObject) -> Result<Written, ObjectError> {
+    async fn put_object(&self, mut put: PutObject) -> Result<Written, ObjectError> {
         let gateway = self.gateway()?;
-        let bucket = Arc::clone(&put.bucket);
-        gateway.buckets.settle(&bucket, gateway.member.store.put_object(put).await).await
+        let (bucket, gone) = (Arc::clone(&put.bucket), gateway.buckets.guard_upload(&mut put));
+        let written = gateway.member.store.put_object(put).await;
+        gateway.buckets.settle(&bucket, written.map_err(|error| gone.explain(error))).await
     }
 
     async fn get_object(&self, get: GetObject) -> Result<ObjectRead, ObjectError> {

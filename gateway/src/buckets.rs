@@ -9,6 +9,7 @@
 
 mod history;
 mod lightest;
+mod slow_upload;
 #[cfg(test)]
 mod tests;
 

@@ -72,6 +72,8 @@ pub struct Progress {
     /// The reason why the job is waiting or has failed.
     pub problem: Option<String>,
     pub end: Option<JobEnd>,
+    /// A rollback is visiting its keys for the second time.
+    pub is_second_pass: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

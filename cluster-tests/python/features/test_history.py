@@ -5,8 +5,11 @@ import datetime
 import json
 import signal
 import subprocess
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPConnection
+from urllib.parse import urlsplit
 
 import pytest
 from harness.processes import run
@@ -93,7 +96,7 @@ def test_settings_ask_before_they_destroy(cluster, bucket):
     assert [entry["keep_ms"] for entry in bucket.audited("SetHistory")] == [3_600_000, 604_800_000, 0]
 
 
-def test_undelete_tells_keys_from_prefixes(cluster, bucket):
+def test_undelete_distinguishes_keys_from_prefixes(cluster, bucket):
     bucket.lose("a", "a/", "a/1", "ab", "dir/1")
     cluster.refused("--prefix", "undelete", f"{bucket.uri}/dir", "--yes")
     assert "pass --yes" in text(cluster, "undelete", bucket.uri)
@@ -192,6 +195,34 @@ def test_a_failed_key_is_named(cluster, bucket):
     cluster.cli("bucket", "quota", bucket.name, "--bytes", "none")
     assert cluster.cli("undelete", bucket.uri, "--yes")["job"]["restored"] == 1
     bucket.history("--limit", "none")
+
+
+def test_a_rollback_fits_the_quota_that_its_target_fitted(cluster, bucket):
+    bucket.put("a", body=bytes(600))
+    bucket.snapshot("create", "fits")
+    bucket.delete("a")
+    # More keys than the job writes at once, so that the large one goes after "a" was tried.
+    bucket.put(*(f"m{number}" for number in range(40)), body=b"")
+    bucket.put("z", body=bytes(600))
+    cluster.cli("bucket", "quota", bucket.name, "--bytes", "1000")
+    job = cluster.cli("bucket", "rollback", bucket.uri, "--to", "fits", "--yes")["job"]
+    assert (job["restored"], job["removed"], job["failed"]) == (1, 41, 0)
+    assert bucket.contents() == {"a": bytes(600)}
+
+
+def test_a_slow_upload_does_not_reach_the_recovered_bucket(cluster, bucket):
+    url = urlsplit(bucket.s3.generate_presigned_url("put_object", {"Bucket": bucket.name, "Key": "late"}))
+    with contextlib.closing(HTTPConnection(url.netloc, timeout=20)) as upload:
+        upload.request("PUT", f"{url.path}?{url.query}", headers={"Content-Length": "4", "Expect": "100-continue"})
+        assert upload.sock.recv(25) == b"HTTP/1.1 100 Continue\r\n\r\n"
+        slow_from = time.monotonic() + 1
+        bucket.s3.delete_bucket(Bucket=bucket.name)
+        cluster.cli("bucket", "recover", bucket.name, "--as", f"{bucket.name}-new")
+        # The upload is slow only after a second.
+        time.sleep(max(0, slow_from - time.monotonic()))
+        upload.send(b"late")
+        assert upload.getresponse().status == 404
+    assert bucket.contents(f"{bucket.name}-new") == {}
 
 
 def test_a_schedule_rotates_only_its_own_snapshots(cluster, bucket):

@@ -128,7 +128,7 @@ async fn take_turn(
     if progress != before {
         let count = |progress: &Progress| progress.restored + progress.removed + progress.skipped;
         let (done, Progress { end, restored, removed, skipped, failed, .. }) =
-            (count(&progress) - count(&before), &progress);
+            (count(&progress).saturating_sub(count(&before)), &progress);
         let report =
             HistoryCommand::Report { job: job.id, from: before.next, progress: Box::new(progress.clone()) };
         context.gateway.buckets.tell_home(bucket, report).await?;
@@ -188,7 +188,20 @@ async fn work(
     };
     match next {
         Some(next) => progress.next = next,
+        None if needs_second_pass(job, progress) => {
+            *progress = Progress { is_second_pass: true, ..Progress::default() };
+        }
         None => progress.end = Some(JobEnd::Finished),
     }
     Ok(())
+}
+
+/// A key that exceeded a quota may fit once the rollback has deleted or shrunk the keys after it. The second pass finds the
+/// other keys done, and counts them again.
+fn needs_second_pass(job: &Job, progress: &Progress) -> bool {
+    let has_changed = progress.restored + progress.removed > 0;
+    matches!(job.task, Task::Rollback { .. })
+        && progress.failed > 0
+        && has_changed
+        && !progress.is_second_pass
 }
