@@ -32,7 +32,7 @@ const PACED_AFTER: Duration = Duration::from_secs(5);
 /// The write epoch of a longer copy would expire before its commit, in every attempt.
 const COPY_TIME_MAX: Duration = Duration::from_hours(23);
 
-/// What the bucket's present settings mean for a new object.
+/// The bucket's present settings that apply to a new object.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Terms {
     pub lock: Lock,

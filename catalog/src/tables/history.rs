@@ -37,7 +37,7 @@ impl Usage {
     }
 }
 
-/// What a version was before a change. Reads of a moment need only the changes of current versions.
+/// The state of a version before a change. Reads of a moment need only the changes of current versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Was {
     Current = 0,

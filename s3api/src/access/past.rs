@@ -1,4 +1,4 @@
-//! What a read of a bucket's past needs besides the rights of the same read in the present.
+//! The rights that a read of a bucket's past needs besides those of the same read in the present.
 //!
 //! It needs [`HISTORY`], on the bucket or on the object. The past consists of earlier versions, so a Deny of the action for
 //! versions applies too.

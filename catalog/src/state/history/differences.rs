@@ -19,7 +19,7 @@ use std::ops::ControlFlow;
 /// A version that was current for longer was meant to be.
 const PASSING_MS: u64 = 10_000;
 
-/// What an undelete copies, so that a key that it has restored needs nothing more. A customer's key counts, because only its holder can read.
+/// The fields that an undelete copies, so that a restored key compares as equal. A customer's key counts, because only its holder can read.
 fn likeness(old: Option<&Old>) -> Option<impl PartialEq> {
     let ObjectRecord { size, etag, crc64, checksum, metadata: of, .. } = &*old?.object;
     let customer =

@@ -50,7 +50,7 @@ pub(super) struct Window {
     pub(super) until: Tick,
 }
 
-/// What both a listing and a read show of an object.
+/// The fields of an object that both a listing and a read show.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Shown {
     pub(super) size: u64,
