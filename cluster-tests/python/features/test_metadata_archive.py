@@ -5,6 +5,8 @@ import os
 import time
 from datetime import UTC, datetime
 
+import pytest
+
 from features import transfers
 from features.archive import collect, kill, offline
 from harness.metrics import metric
@@ -68,6 +70,7 @@ def on_drives(cluster, *texts):
     return found.stdout.split()
 
 
+@pytest.mark.release(part="backups")
 def test_with_the_recovery_key_everything_comes_back_and_a_wrong_time_is_not_final(new_cluster):
     cluster = new_cluster(capacity="256 MiB")
     assert status(cluster)["archive"]["recovery_key"] == "none"
@@ -130,6 +133,7 @@ def test_without_the_key_and_without_a_node_the_objects_come_back(new_cluster):
     assert error(cluster.s3().list_buckets) == "SignatureDoesNotMatch"
 
 
+@pytest.mark.release(part="backups")
 def test_a_store_that_small_objects_have_filled_through_the_archive_recovers_when_they_are_deleted(new_cluster):
     cluster = new_cluster(nodes=1, capacity="64 MiB", bootstrap=("--profile", "1+1", "--groups", "1"))
     client = cluster.s3()

@@ -68,6 +68,7 @@ def load(s3, acknowledged):
             stop.set()
 
 
+@pytest.mark.release(part="transfers")
 def test_drill(ashlar, folder, free_ports):
     chain, key = certificate(folder)
     ports = {"a": free_ports(), "b": free_ports()}

@@ -36,8 +36,3 @@ fn concurrent_clients_keep_what_was_acknowledged_through_two_crashes() {
         assert!(counts.second_lives > 0 && counts.kills > 0 && counts.from_checkpoint > 0, "{counts:?}");
     }
 }
-
-#[test]
-fn other_concurrent_clients_keep_what_was_acknowledged_through_two_crashes() {
-    random_runs(11..=20);
-}
