@@ -5,6 +5,8 @@ ashlar_config: /etc/ashlar/node.toml
 ashlar_config_text: "{{ lookup('ansible.builtin.template', 'node.toml.j2') }}"
 ashlar_backup_dir: /var/lib/ashlar/backup
 ashlar_admin: [--admin, "{{ ashlar_data_dir }}/admin.sock", --json]
+ashlar_ca_command: [ashlar, cluster, replace-ca]
+ashlar_ca_left_out: "{{ ashlar_lock_out | default('') | split(',') | map('trim') | select | list }}"
 ashlar_rpc_advertise: "{{ ashlar_address }}:{{ ashlar_rpc_listen.split(':') | last }}"
 ashlar_is_debian: "{{ ansible_facts.os_family == 'Debian' }}"
 # Drives, each with its directory as `path`. Devices also have `mount`.
