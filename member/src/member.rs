@@ -6,7 +6,7 @@
 
 use crate::{
     cluster::{
-        age, ca, capacity, earlier_policies::EarlierPolicies, identity::Identity, inline, roster::Roster,
+        age, capacity, earlier_policies::EarlierPolicies, identity::Identity, inline, roster::Roster,
         upkeep::ClusterSettings,
     },
     config::Times,
@@ -17,7 +17,7 @@ use crate::{
         replicas::ReplicaReport,
     },
     sizing::Sizing,
-    tls::{CertExpiry, Renewal},
+    tls::{CertExpiry, Renewal, Tokens},
 };
 use ashlar_catalog::{Ask, MetadataApi, ask};
 use ashlar_datapath::{ObjectStore, ShardError};
@@ -65,7 +65,7 @@ pub struct Member {
     pub store: ObjectStore,
     pub peers: Peers,
     pub renewal: Arc<Renewal>,
-    pub(crate) ca_tokens: ca::Tokens,
+    pub(crate) ca_tokens: Tokens,
     pub earlier_policies: Arc<EarlierPolicies>,
     pub times: Times,
     /// The cluster settings that are not in the map.

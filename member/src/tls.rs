@@ -9,10 +9,12 @@ mod authority;
 mod file;
 mod metrics;
 mod replacement;
+mod tokens;
 
 pub use authority::{Authority, Issued, NodeKey};
 pub use file::{Certificates, Replacement};
 pub use replacement::{Claim, Offer, Stage, StepError};
+pub(crate) use tokens::Tokens;
 
 use ashlar_rpc::{CredentialError, Credentials, RpcIdentity};
 use ashlar_runtime::{

@@ -5,7 +5,7 @@
 
 mod handover;
 
-pub(crate) use handover::{Tokens, service};
+pub(crate) use handover::service;
 
 use crate::{
     cluster::removed::is_removed,

@@ -27,7 +27,7 @@ use crate::{
     },
     start::StartError,
     store_keys,
-    tls::Renewal,
+    tls::{Renewal, Tokens},
 };
 use ashlar_catalog::MetadataApi;
 use ashlar_datapath::{ObjectStore, Settings};
@@ -133,7 +133,7 @@ impl Member {
             shards,
             peers,
             renewal,
-            ca_tokens: ca::Tokens::default(),
+            ca_tokens: Tokens::default(),
             earlier_policies: Arc::new(EarlierPolicies::load(&env.disk, &config.data_dir)),
             times: config.times,
             upkeep: ClusterSettings::default(),

@@ -6,7 +6,7 @@ use super::CaError;
 use crate::{
     cluster::{credentials::JoinToken, join::failure_reason},
     member::Member,
-    tls::{Authority, NodeKey, Offer, Renewal, StepError},
+    tls::{Authority, NodeKey, Offer, Renewal, StepError, Tokens},
 };
 use ashlar_proto::node::{
     FetchCaReply, FetchCaRequest,
@@ -14,20 +14,12 @@ use ashlar_proto::node::{
     ca_service_server::{CaService, CaServiceServer},
 };
 use ashlar_rpc::{Class, Fingerprint, Peers, RpcIdentity};
-use ashlar_runtime::{
-    Env,
-    sync::{Mutex, lock},
-};
+use ashlar_runtime::Env;
 use ashlar_types::ClusterId;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
 
-const TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
 const DEADLINE: Duration = Duration::from_secs(20);
-
-/// The hashes of the unused tokens, with their expiry by the monotonic clock. They are only in this node's memory.
-#[derive(Clone, Default)]
-pub(crate) struct Tokens(Arc<Mutex<BTreeMap<[u8; 32], Duration>>>);
 
 struct Handover {
     env: Env,
@@ -49,8 +41,7 @@ pub(crate) fn service(member: &Member) -> CaServiceServer<impl CaService + use<>
 impl CaService for Handover {
     async fn fetch(&self, request: Request<FetchCaRequest>) -> Result<Response<FetchCaReply>, Status> {
         let Offer { authority, previous, is_unconfirmed } = self.renewal.current().offer();
-        let expires = lock(&self.tokens.0).remove(&authority.token_hash(&request.get_ref().token));
-        if expires.is_none_or(|expires| expires <= self.env.clock.monotonic()) {
+        if !self.tokens.redeem(&authority.token_hash(&request.get_ref().token), self.env.clock.monotonic()) {
             return Err(Status::permission_denied(
                 "the token is mistyped, used or expired, or this node did not create it since its last start: create a \
                  new one with `ashlar cluster replace-ca token`",
@@ -73,9 +64,7 @@ impl Member {
         let (current, now) = (self.renewal.current(), self.env.clock.monotonic());
         current.stage().ok_or(StepError::NotUnderWay)?;
         let token = JoinToken::make(&*self.env.rng, current.authority.fingerprint());
-        let mut tokens = lock(&self.ca_tokens.0);
-        tokens.retain(|_, expires| *expires > now);
-        tokens.insert(current.authority.token_hash(&token.secret), now + TOKEN_LIFETIME);
+        self.ca_tokens.add(current.authority.token_hash(&token.secret), now);
         Ok(token.to_string())
     }
 
