@@ -63,6 +63,8 @@ class ConsoleCluster(Cluster):
             page.context.grant_permissions(["clipboard-read", "clipboard-write"])
             person, faults = Person(page), []
             page.on("pageerror", lambda error: faults.append(error.message))
+            # Playwright starts to intercept file choosers some time after the first listener is added.
+            page.on("filechooser", lambda _: None)
             try:
                 page.goto("./")
                 if keys:
