@@ -471,7 +471,7 @@ def test_a_bucket_keeps_its_name_while_a_node_may_know_it(new_cluster):
         lambda: error(bucket.s3.delete_bucket, Bucket=bucket.name),
         accept=(None, "NoSuchBucket").__contains__,
     )
-    cluster.refused("may still know the bucket by its old name: 3", "bucket", "recover", bucket.name, "--as", "other")
+    cluster.refused("3; try again after", "bucket", "recover", bucket.name, "--as", "other")
     frozen.send_signal(signal.SIGCONT)
     until(
         "the recovery", lambda: cluster.run("bucket", "recover", bucket.name, "--as", "other").returncode, 30, equals=0
