@@ -87,12 +87,17 @@ def test_a_million_hidden_versions_slow_down_nothing(new_cluster, check_figures)
         with urlopen(s3.generate_presigned_url("list_objects_v2", {"Bucket": bucket})) as page:
             assert page.read().count(b"<Key>") == KEYS
 
+    def listing_after_overwrites(bucket):
+        # Replaced rows in the engine's write buffer slow a listing down, with or without history. So both buckets get them.
+        write(bucket, 1)
+        return seconds(listing, bucket)
+
     def snapshot(bucket):
         taken = seconds(cluster.cli, "bucket", "snapshot", "create", bucket, "timed")
         cluster.cli("bucket", "snapshot", "delete", bucket, "timed", "--yes")
         return taken
 
-    listings, snapshots = ratio(lambda bucket: seconds(listing, bucket), 99), ratio(snapshot, 19)
+    listings, snapshots = ratio(listing_after_overwrites, 99), ratio(snapshot, 19)
     cluster.cli("bucket", "history", "kept", "--keep", "off", "--yes")
     expiry = seconds(lambda: until("the expiry", lambda: hidden(cluster), 600, equals=0, interval=1))
     print(f"a million versions expire in {expiry:.0f} s")
