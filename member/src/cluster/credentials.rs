@@ -1,5 +1,6 @@
 //! Generation of access keys and join tokens. They are never logged.
 
+use crate::tls::Authority;
 use ashlar_rpc::Fingerprint;
 use ashlar_runtime::{Rng, RngExt};
 use ashlar_types::service::{AccessKey, User};
@@ -13,6 +14,8 @@ const KEY_LEN: usize = 20;
 const SECRET_LEN: usize = 40;
 /// 43 of 62 characters: 256 bits.
 const TOKEN_LEN: usize = 43;
+/// The random part of a secret that ends with a tag: 130 bits, which leaves 125 for the tag.
+const NONCE_LEN: usize = 22;
 
 /// The user that `cluster init` creates.
 pub use ashlar_types::identity::ROOT_USER;
@@ -62,7 +65,30 @@ pub struct JoinToken {
     pub authority: Fingerprint,
 }
 
+fn with_tag(nonce: &str, authority: &Authority) -> String {
+    let tag =
+        authority.token_hash(nonce).map(|byte| SECRET_ALPHABET[usize::from(byte) % SECRET_ALPHABET.len()]);
+    nonce.chars().chain(tag.map(char::from)).take(TOKEN_LEN).collect()
+}
+
+/// Whether a holder of the CA's key can have made this secret. A join is proposed only then: otherwise a holder of a
+/// replaced key could read the hash of a secret of its choice from the log, and store it as a token.
+pub(crate) fn is_genuine(secret: &str, authority: &Authority) -> bool {
+    // Keyed hashes are compared, so that the time reveals nothing.
+    let matches = |nonce| authority.token_hash(&with_tag(nonce, authority)) == authority.token_hash(secret);
+    !authority.is_replacement() || secret.get(..NONCE_LEN).is_some_and(matches)
+}
+
 impl JoinToken {
+    /// A token for a new node.
+    pub(crate) fn for_joining(rng: &dyn Rng, authority: &Authority) -> Self {
+        let mut token = Self::make(rng, authority.fingerprint());
+        if authority.is_replacement() {
+            token.secret = with_tag(&token.secret[..NONCE_LEN], authority);
+        }
+        token
+    }
+
     pub fn make(rng: &dyn Rng, authority: Fingerprint) -> Self {
         Self { secret: text(rng, SECRET_ALPHABET, TOKEN_LEN), authority }
     }
@@ -101,6 +127,21 @@ impl fmt::Debug for JoinToken {
 mod tests {
     use super::*;
     use ashlar_runtime::RealRng;
+
+    #[test]
+    fn after_a_replacement_only_its_key_makes_genuine_tokens() {
+        use ashlar_types::{ClusterId, Timestamp};
+        let [ours, other] = [(); 2].map(|()| {
+            Authority::make_replacement(&RealRng, ClusterId(1), Timestamp(1_800_000_000_000)).unwrap()
+        });
+        let token = JoinToken::for_joining(&RealRng, &ours);
+        assert!(is_genuine(&JoinToken::parse(&token.to_string()).unwrap().secret, &ours));
+        let chosen = JoinToken::make(&RealRng, ours.fingerprint()).secret;
+        let foreign = JoinToken::for_joining(&RealRng, &other).secret;
+        for secret in [&chosen, &foreign, &token.secret[..NONCE_LEN], ""] {
+            assert!(!is_genuine(secret, &ours), "{secret}");
+        }
+    }
 
     #[test]
     fn a_token_comes_back_and_half_of_one_is_refused() {

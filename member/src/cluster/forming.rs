@@ -48,7 +48,7 @@ impl Member {
         if certificates.stage() == Some(Stage::Joined) {
             return Err(ChangeError::ReplacingCa);
         }
-        let token = JoinToken::make(&*self.env.rng, certificates.authority.fingerprint());
+        let token = JoinToken::for_joining(&*self.env.rng, &certificates.authority);
         let token_hash = certificates.authority.token_hash(&token.secret);
         let expires = self.env.clock.wall().plus(TOKEN_LIFETIME);
         self.system(SystemCommand::PutJoinToken { token_hash, expires }).await?;

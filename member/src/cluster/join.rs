@@ -1,6 +1,7 @@
 //! Join service: admits a node that has no identity yet and presents a one-time token.
 
 use crate::{
+    cluster::credentials::is_genuine,
     config::check_advertised,
     text::with_causes,
     tls::{LIFE, Renewal, Stage, StepError},
@@ -57,6 +58,12 @@ pub fn failure_reason(status: &Status) -> String {
     status.message().to_owned()
 }
 
+fn bad_token() -> Status {
+    Status::permission_denied(
+        "the join token is unknown, used or expired: create a new one with `ashlar cluster token` on a cluster member",
+    )
+}
+
 #[tonic::async_trait]
 impl JoinServiceTrait for JoinService {
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinReply>, Status> {
@@ -66,6 +73,9 @@ impl JoinServiceTrait for JoinService {
         let authority = &certificates.authority;
         if certificates.stage() == Some(Stage::Joined) {
             return Err(Status::failed_precondition(StepError::Unfinished.to_string()));
+        }
+        if !is_genuine(&request.token, authority) {
+            return Err(bad_token());
         }
         if request.drives.len() > DRIVES_MAX {
             return Err(Status::invalid_argument("too many drives"));
@@ -115,10 +125,7 @@ impl JoinServiceTrait for JoinService {
                     is_unconfirmed: certificates.replacement.is_unconfirmed,
                 }))
             }
-            Err(Refusal::BadToken) => Err(Status::permission_denied(
-                "the join token is unknown, used or expired: create a new one with `ashlar cluster token` \
-                 on a cluster member",
-            )),
+            Err(Refusal::BadToken) => Err(bad_token()),
             Err(Refusal::BadLabel(level)) if labels.of(level).is_some() => {
                 Err(Status::failed_precondition(format!(
                     "this node's {level} label differs from an existing one only in letter case or spaces: spell it as \
