@@ -276,7 +276,8 @@ def test_the_archive_has_the_new_key_only_after_the_confirmation(ashlar, folder,
         assert "replaced" in run(ashlar, "restore", "metadata", *options).stderr
         cluster.restart(0)
         cluster.sees({1})
-        assert (cluster.step("status")["fingerprint"] == fingerprint) == is_confirmed
+        status = cluster.step("status")
+        assert (status["fingerprint"] == fingerprint, status["stage"] == "confirmed") == (is_confirmed, is_confirmed)
 
 
 @release
@@ -320,7 +321,9 @@ def test_the_playbook_with_local_connections(ashlar, folder):
         assert "revoke-sessions" in report
         assert play()[1] == ["finished"] * 3
         cluster.sees({1, 2, 3})
-        assert "not locked out" in play("-e", "ashlar_lock_out=host0", check=False)[0]
+        play("-e", "ashlar_lock_out=host0")
+        stolen, second, third = (cluster.step("status", node=node)["fingerprint"] for node in range(3))
+        assert stolen != second == third
 
 
 @release

@@ -356,7 +356,15 @@ impl Prepared {
         let node = map.nodes.keys().next().copied().unwrap_or_default();
         let certificates = match &known {
             Some(_) => Certificates::load(disk, home.data_dir, cluster)?.reissue(env, node)?,
-            None => Certificates::issue(env, node, self.authority(cluster)?, Replacement::default())?,
+            None => {
+                let (authority, is_unconfirmed) = self.authority(cluster)?;
+                Certificates::issue(
+                    env,
+                    node,
+                    authority,
+                    Replacement { is_unconfirmed, ..Replacement::default() },
+                )?
+            }
         };
         if disk.list_dir(dir).is_ok() {
             disk.remove_tree(dir)?;
@@ -369,14 +377,18 @@ impl Prepared {
         Ok(known.map_or_else(|| identity::reissue(env, home, dir), Ok)?)
     }
 
-    /// The cluster's CA. A new one without the recovery key, or if a replacement was unconfirmed.
-    fn authority(&self, cluster: ClusterId) -> anyhow::Result<Authority> {
+    /// The cluster's CA. A new one without the recovery key, or if a replacement was unconfirmed. In that case the
+    /// flag is set, because the restored secrets may be known to a thief.
+    fn authority(&self, cluster: ClusterId) -> anyhow::Result<(Authority, bool)> {
         let env = &self.reader.env;
         Ok(match self.reader.unseal(&self.chosen.object)?.as_deref() {
             Some([seed, certificate]) => {
-                Authority::restore(cluster, NodeKey::from_seed(seed[..].try_into()?)?, certificate.to_vec())
+                let key = NodeKey::from_seed(seed[..].try_into()?)?;
+                (Authority::restore(cluster, key, certificate.to_vec()), false)
             }
-            Some(_) | None => Authority::make_replacement(&*env.rng, cluster, env.clock.wall())?,
+            unsealed => {
+                (Authority::make_replacement(&*env.rng, cluster, env.clock.wall())?, unsealed.is_some())
+            }
         })
     }
 }

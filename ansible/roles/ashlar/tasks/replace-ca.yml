@@ -28,10 +28,13 @@
   ansible.builtin.meta: end_play
   when: ansible_check_mode
 
+# A host to lock out may have got the CA of a finished replacement.
 - name: Create the new CA
   ansible.builtin.command:
     argv: "{{ ashlar_ca_command + ['start'] + ashlar_admin }}"
-  when: inventory_hostname == ashlar_ca_source and ashlar_ca.stage in ["original", "confirmed"]
+  when: >-
+    inventory_hostname == ashlar_ca_source and (ashlar_ca.stage in ["original", "confirmed"]
+    or ashlar_ca.stage == "finished" and ashlar_ca_left_out | length > 0)
   register: ashlar_ca_started
   changed_when: true
   failed_when: false
