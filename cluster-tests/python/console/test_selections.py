@@ -154,7 +154,7 @@ def test_a_rename_in_parts_keeps_all_of_an_object(cluster):
     """Only objects over 5 GiB get into the field `large` by themselves."""
     s3, body = fill(cluster, "parts", {"taken": b"old"}), os.urandom(1 << 20) * 64 + b"second part"
     kept = {"ContentType": "a/b", "CacheControl": "no-cache", "Metadata": {"a": "b"}, "ServerSideEncryption": "AES256"}
-    s3.put_object(Bucket="parts", Key="a b", Body=body, Tagging="k%20l=v%2Bw", **kept)
+    s3.put_object(Bucket="parts", Key="a b", Body=body, Tagging="k=old", ChecksumAlgorithm="SHA256", **kept)
 
     def step(to, carried="large=a b"):
         form = {"item": "a b", "into": "parts", "to": to} | dict(urllib.parse.parse_qsl(carried))
@@ -167,10 +167,14 @@ def test_a_rename_in_parts_keeps_all_of_an_object(cluster):
         begun = step("overtaken")
         s3.put_object(Bucket="parts", Key="overtaken", Body=b"newer")
         assert "1 failed." in step("overtaken", begun)
+        begun = step("retagged")
+        s3.put_object_tagging(Bucket="parts", Key="a b", Tagging={"TagSet": [{"Key": "k l", "Value": "v+w"}]})
+        assert "Its tags or metadata changed" in step("retagged", begun)
         assert step("moved", step("moved")) == ""
     assert keys(s3, "parts") == ["moved", "overtaken", "taken"]
     assert "Uploads" not in s3.list_multipart_uploads(Bucket="parts")
     moved = s3.get_object(Bucket="parts", Key="moved")
     assert ({name: moved[name] for name in kept}, moved["ETag"][-3:]) == (kept, '-2"')
     assert moved["Body"].read() == body
+    assert s3.head_object(Bucket="parts", Key="moved", ChecksumMode="ENABLED")["ChecksumSHA256"].endswith("-2")
     assert s3.get_object_tagging(Bucket="parts", Key="moved")["TagSet"] == [{"Key": "k l", "Value": "v+w"}]

@@ -105,10 +105,10 @@ pub(super) async fn empty_bucket(visit: &Visit) -> Result<Reply> {
     let (bucket, action) = (visit.typed("bucket"), visit.link("bucket-empty", &["bucket"]));
     if visit.has("ask") {
         let command = format!(
-            "# Deletes up to 500 versions. Repeat it until the bucket is empty.\n{} --delete \"$({} --max-keys 500 \
-             --output json --query '{{Objects: [Versions, DeleteMarkers][].{{Key: Key, VersionId: VersionId}}}}')\"",
-            visit.s3api("delete-objects"),
-            visit.s3api("list-object-versions")
+            "# Deletes up to 500 versions. Repeat it until the bucket is empty.\n{} --max-keys 500 --output json \
+             --query '{{Objects: [Versions, DeleteMarkers][].{{Key: Key, VersionId: VersionId}}}}' | {} --delete file:///dev/stdin",
+            visit.s3api("list-object-versions"),
+            visit.s3api("delete-objects")
         );
         let stats = visit.client.admin(wire::BucketStatsRequest { bucket: bucket.clone() }).await;
         let total = stats.map_or(0, |stats| stats.objects + stats.noncurrent_versions + stats.delete_markers);

@@ -13,7 +13,7 @@ use ashlar_s3api::{replication::plain::encoded, xml::Element};
 use ashlar_types::limits::{MIB, PART_NUMBER_MAX, PUT_MAX_LEN};
 use futures_util::future::try_join_all;
 use http::{HeaderMap, Request, StatusCode, request::Builder};
-use maud::html;
+use maud::{Markup, PreEscaped, html};
 
 const PART_BYTES_MIN: u64 = 64 * MIB;
 const PARTS_AT_ONCE: usize = 4;
@@ -55,8 +55,51 @@ pub(super) enum Outcome {
 struct Parts {
     upload: String,
     source_etag: String,
+    /// Of the source's headers and tags, which can change while its ETag stays.
+    digest: String,
+    /// Of the source's checksum, such as `SHA256`. May be empty.
+    algorithm: String,
     len: u64,
-    etags: Vec<String>,
+    /// The ETag of each copied part, a comma, and its checksum.
+    copied: Vec<String>,
+}
+
+/// The source of a multipart copy, as it is now.
+struct Description {
+    headers: HeaderMap,
+    /// As in `x-amz-tagging`.
+    tags: String,
+}
+
+fn is_copied_header(name: &str) -> bool {
+    KEPT_HEADERS.contains(&name) || CONTENT_HEADERS.contains(&name) || name.starts_with("x-amz-meta-")
+}
+
+impl Description {
+    fn digest(&self) -> String {
+        let copied = self.headers.iter().filter(|(name, _)| is_copied_header(name.as_str()));
+        let mut lines = Vec::from_iter(copied.map(|(name, value)| format!("{name}: {value:?}")));
+        lines.sort();
+        lines.push(self.tags.clone());
+        ashlar_hashing::sha256(lines.join("\n").as_bytes()).map(|byte| format!("{byte:02x}")).concat()
+    }
+
+    /// Empty for CRC64NVME, which every object has.
+    fn algorithm(&self) -> String {
+        let mut names = self.headers.keys().filter_map(|name| name.as_str().strip_prefix("x-amz-checksum-"));
+        names.find(|name| !["type", "crc64nvme"].contains(name)).unwrap_or_default().to_ascii_uppercase()
+    }
+}
+
+impl Parts {
+    fn completion(&self) -> String {
+        let element = |sum: &str| -> Markup {
+            let tag = |slash: &str| PreEscaped(format!("<{slash}Checksum{}>", self.algorithm));
+            html! { @if !sum.is_empty() { (tag("")) (sum) (tag("/")) } }
+        };
+        let parts = self.copied.iter().map(|part| part.split_once(',').unwrap_or((part, "")));
+        super::transfer::completion(parts.map(|(etag, sum)| (etag, element(sum))))
+    }
 }
 
 /// The first and the last byte of each part.
@@ -81,7 +124,8 @@ impl ObjectCopy<'_> {
     }
 
     async fn source(&self) -> Result<HeaderMap> {
-        match self.visit.client.send(Request::head(self.from), String::new()).await {
+        let head = Request::head(self.from).header("x-amz-checksum-mode", "ENABLED");
+        match self.visit.client.send(head, String::new()).await {
             Err(problem) if problem.status == StatusCode::BAD_REQUEST => {
                 Err(Problem::invalid("It cannot be read without a customer's key. Use an S3 client."))
             }
@@ -125,8 +169,10 @@ impl ObjectCopy<'_> {
         let parts = Parts {
             upload: visit.get("upload").to_owned(),
             source_etag: visit.get("source").to_owned(),
+            digest: visit.get("digest").to_owned(),
+            algorithm: visit.get("algorithm").chars().filter(char::is_ascii_alphanumeric).collect(),
             len: visit.number("len")?,
-            etags: visit.get("etags").split_whitespace().map(str::to_owned).collect(),
+            copied: visit.get("copied").split_whitespace().map(str::to_owned).collect(),
         };
         let target = link(&self.target()?, &[("uploadId", &parts.upload)]);
         let outcome = self.advance(parts, &target).await;
@@ -137,29 +183,40 @@ impl ObjectCopy<'_> {
         outcome
     }
 
-    async fn begin(&self) -> Result<Parts> {
-        let source = self.source().await?;
+    async fn describe(&self) -> Result<Description> {
+        let headers = self.source().await?;
         let separator = if self.from.contains('?') { '&' } else { '?' };
         let tags = self.visit.client.get(format!("{}{separator}tagging", self.from)).await?;
         let pair = |tag: &Element| ["Key", "Value"].map(|name| encoded(field(tag, name))).join("=");
         let tags = Vec::from_iter(tags.children("TagSet").flat_map(Element::elements).map(pair));
-        let mut request = with_headers(Request::post(self.target()? + "?uploads"), &source, |name| {
-            KEPT_HEADERS.contains(&name) || CONTENT_HEADERS.contains(&name) || name.starts_with("x-amz-meta-")
-        });
-        if !tags.is_empty() {
-            request = request.header("x-amz-tagging", tags.join("&"));
+        Ok(Description { headers, tags: tags.join("&") })
+    }
+
+    async fn begin(&self) -> Result<Parts> {
+        let source = self.describe().await?;
+        let (headers, algorithm) = (&source.headers, source.algorithm());
+        let mut request = with_headers(Request::post(self.target()? + "?uploads"), headers, is_copied_header);
+        if !source.tags.is_empty() {
+            request = request.header("x-amz-tagging", &source.tags);
+        }
+        if !algorithm.is_empty() {
+            // Only CRCs of parts combine into that of the whole object.
+            let has_type = |name: &str| name == "x-amz-checksum-type" && algorithm.starts_with("CRC");
+            request = with_headers(request, headers, has_type).header("x-amz-checksum-algorithm", &algorithm);
         }
         let begun = self.write(request, String::new()).await?;
         Ok(Parts {
             upload: field(&begun, "UploadId").to_owned(),
-            source_etag: text(&source, "etag").to_owned(),
-            len: len_of(&source),
-            etags: Vec::new(),
+            source_etag: text(headers, "etag").to_owned(),
+            digest: source.digest(),
+            algorithm,
+            len: len_of(headers),
+            copied: Vec::new(),
         })
     }
 
     async fn advance(&self, mut parts: Parts, target: &str) -> Result<Outcome> {
-        let next = ranges(parts.len).enumerate().skip(parts.etags.len()).take(PARTS_AT_ONCE);
+        let next = ranges(parts.len).enumerate().skip(parts.copied.len()).take(PARTS_AT_ONCE);
         let copies = Vec::from_iter(next.map(|(index, (first, last))| {
             let request = self.reading(format!("{target}&partNumber={}", index + 1), &parts.source_etag);
             let request = request.header("x-amz-copy-source-range", format!("bytes={first}-{last}"));
@@ -170,26 +227,30 @@ impl ObjectCopy<'_> {
             "NoSuchUpload" => Problem::new(StatusCode::CONFLICT, "Its upload was aborted during the copy."),
             _ => problem,
         })?;
-        parts.etags.extend(copied.iter().map(|part| field(part, "ETag").to_owned()));
-        if parts.etags.len() < ranges(parts.len).count() {
+        let checksum = format!("Checksum{}", parts.algorithm);
+        parts
+            .copied
+            .extend(copied.iter().map(|part| [field(part, "ETag"), field(part, &checksum)].join(",")));
+        if parts.copied.len() < ranges(parts.len).count() {
             return Ok(self.partly(&parts));
         }
-        self.write(
-            Request::post(target),
-            super::transfer::completion(parts.etags.iter().map(String::as_str)),
-        )
-        .await?;
+        if self.describe().await?.digest() != parts.digest {
+            return Err(Problem::new(StatusCode::CONFLICT, "Its tags or metadata changed during the copy."));
+        }
+        self.write(Request::post(target), parts.completion()).await?;
         Ok(Outcome::Copied(parts.source_etag))
     }
 
     fn partly(&self, parts: &Parts) -> Outcome {
-        let copied = ranges(parts.len).nth(parts.etags.len()).map_or(parts.len, |(first, _)| first);
+        let copied = ranges(parts.len).nth(parts.copied.len()).map_or(parts.len, |(first, _)| first);
         Outcome::Partly(Unfinished {
             carried: query(&[
                 ("upload", &parts.upload),
                 ("source", &parts.source_etag),
                 ("len", &parts.len.to_string()),
-                ("etags", &parts.etags.join(" ")),
+                ("digest", &parts.digest),
+                ("algorithm", &parts.algorithm),
+                ("copied", &parts.copied.join(" ")),
             ]),
             abort: link(
                 "upload-abort",

@@ -110,9 +110,9 @@ pub(crate) async fn upload(visit: &Visit, headers: &HeaderMap, body: PageBody) -
     Ok(reply::bytes("text/plain", guard::text(stored.headers(), "etag").to_owned()))
 }
 
-/// The document that completes an upload whose parts are numbered from 1.
-pub(super) fn completion<'a>(etags: impl Iterator<Item = &'a str>) -> String {
-    let parts = html! { @for (index, etag) in etags.enumerate() { Part { PartNumber { (index + 1) } ETag { (etag) } } } };
+/// The document that completes an upload whose parts are numbered from 1. Each has its ETag, and any further elements.
+pub(super) fn completion<'a>(parts: impl Iterator<Item = (&'a str, maud::Markup)>) -> String {
+    let parts = html! { @for (index, (etag, more)) in parts.enumerate() { Part { PartNumber { (index + 1) } ETag { (etag) } (more) } } };
     html! { CompleteMultipartUpload { (parts) } }.0
 }
 
@@ -130,7 +130,7 @@ pub(super) async fn multipart(visit: &Visit, verb: &str) -> Result<Reply> {
         }
         ("complete", true) => (
             unless_present(visit, Request::post(upload_target(visit)?)),
-            completion(visit.params.all("etag")),
+            completion(visit.params.all("etag").map(|etag| (etag, html! {}))),
         ),
         ("abort", true) => {
             return visit.client.delete(upload_target(visit)?).await.map(|()| reply::bytes("text/plain", ""));
