@@ -384,5 +384,5 @@ fn history() {
     };
     value_is(&record, "03 01 02 03 01 000175 01 00 04");
     let history = HistoryRecord { floor: Timestamp(7), expired_to: Timestamp(8), ..Default::default() };
-    value_is(&history, "03 00000000000000000000 00000000 07 00 08 00 0000000000000000000000 00");
+    value_is(&history, "03 00000000000000000000 00000000 07 00 08 00 000000000000000000000000 00");
 }
