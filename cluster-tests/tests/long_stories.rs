@@ -75,6 +75,7 @@ ashlar_cluster_tests::stories! {
     a_leader_cut_off_in_one_direction_is_replaced: one_way,
     five_hundred_uploads_at_once_stay_within_the_memory_limit: memory,
     idle_and_slow_clients_shut_nobody_out: idle_clients,
+    a_node_without_one_of_its_drives_reads_and_writes: missing_drive,
     eight_large_uploads_at_once_keep_every_shard: busy,
     shards_missed_during_an_outage_are_repaired: outage,
 }
@@ -86,7 +87,6 @@ ashlar_cluster_tests::stories! {
     a_store_changes_its_keys: keys,
     released_stores_open: released,
     early_released_stores_open: released_early,
-    a_node_without_one_of_its_drives_reads_and_writes: missing_drive,
     a_setting_is_changed_while_the_cluster_runs: settings,
     an_operator_is_anywhere: anywhere,
     commands_typed_from_habit_work: habits,
