@@ -88,7 +88,7 @@ def test_a_million_hidden_versions_slow_down_nothing(new_cluster, check_figures)
             assert page.read().count(b"<Key>") == KEYS
 
     def listing_after_overwrites(bucket):
-        # Replaced rows in the engine's write buffer slow a listing down, with or without history. So both buckets get them.
+        # Replaced rows in the engine's write buffer slow a listing down, also without history, so both get them.
         write(bucket, 1)
         return seconds(listing, bucket)
 
