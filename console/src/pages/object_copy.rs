@@ -55,9 +55,9 @@ pub(super) enum Outcome {
 struct Parts {
     upload: String,
     source_etag: String,
-    /// Of the source's headers and tags, which can change while its ETag stays.
+    /// The digest of the source's headers and tags, which can change while its ETag stays.
     digest: String,
-    /// Of the source's checksum, such as `SHA256`. May be empty.
+    /// The algorithm of the source's checksum, such as `SHA256`. May be empty.
     algorithm: String,
     len: u64,
     /// The ETag of each copied part, a comma, and its checksum.

@@ -14,7 +14,7 @@ use ashlar_types::NodeId;
 use bytes::Bytes;
 use ring::hmac;
 
-/// How far a node is with a CA that replaces another. The numbers are those on the wire.
+/// The stage of a node in the replacement of its CA. The numbers are those on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Stage {
     /// It has the new CA, and still trusts the old one.
@@ -50,7 +50,7 @@ impl Claim {
     }
 }
 
-/// What a node receives for its token.
+/// The CA and stage that a node receives for its token.
 #[derive(Clone, Debug)]
 pub struct Offer {
     pub authority: Authority,
