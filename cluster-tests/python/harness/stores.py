@@ -31,6 +31,8 @@ class Store:
 def running_minio():
     environment = os.environ | {"MINIO_ROOT_USER": STORE_KEYS[0], "MINIO_ROOT_PASSWORD": STORE_KEYS[1]}
     environment |= {"MINIO_BROWSER": "off", "MINIO_UPDATE": "off", "MINIO_KMS_SECRET_KEY": "test:" + "A" * 43 + "="}
+    # Otherwise MinIO serves requests before it has loaded its notification targets.
+    environment["MINIO_SYNC_BOOT"] = "on"
     with reserved_ports() as port, tempfile.TemporaryDirectory(prefix="ashlar-minio-") as folder:
         command = [tool("minio"), "server", "--address", f"127.0.0.1:{port}", f"{folder}/data"]
         with server(command, port, f"{folder}/minio.log", env=environment) as process:
