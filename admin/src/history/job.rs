@@ -39,7 +39,8 @@ impl History<'_> {
             }
         };
         let (moment, warnings) = (since.map(time::fixed), self.blind_spots(since));
-        let mut preview = HistoryPreview { moment, ..self.preview(task, &keys, &request.after).await? };
+        let page = request.dry_run.then_some(request.after.as_str());
+        let mut preview = HistoryPreview { moment, ..self.preview(task, &keys, page).await? };
         preview.warnings.extend(warnings);
         if request.dry_run { Ok(previewed(preview)) } else { self.start(task, keys).await }
     }
@@ -58,7 +59,8 @@ impl History<'_> {
             Moment::Time(time) => time::fixed(time),
             Moment::Snapshot(name) => name,
         });
-        let preview = noted(self.preview(task, &keys, &request.after).await, warnings)?;
+        let page = request.dry_run.then_some(request.after.as_str());
+        let preview = noted(self.preview(task, &keys, page).await, warnings)?;
         let preview = HistoryPreview { moment, ..preview };
         if request.dry_run { Ok(previewed(preview)) } else { self.start(task, keys).await }
     }
@@ -68,8 +70,11 @@ impl History<'_> {
         let (keys, task) = (parse_keys(request.key, request.prefix)?, Task::Purge { until: self.now() });
         let remains = self.remains(&keys).await?;
         noted(self.require_history().map(|()| HistoryPreview::default()), remains.clone())?;
-        let mut preview = noted(self.preview(task, &keys, &request.after).await, remains)?;
-        preview.warnings.extend(plan(&self.status, &[Edit::Purge(keys.clone())]).warnings);
+        let page = request.dry_run.then_some(request.after.as_str());
+        let mut preview = noted(self.preview(task, &keys, page).await, remains)?;
+        if !finds_nothing(&request.after, &preview) {
+            preview.warnings.extend(plan(&self.status, &[Edit::Purge(keys.clone())]).warnings);
+        }
         if request.dry_run { Ok(previewed(preview)) } else { self.start(task, keys).await }
     }
 
@@ -154,11 +159,13 @@ impl History<'_> {
         }
     }
 
-    /// Fails if the first page already shows that the job could not start, or would do nothing.
-    async fn preview(&self, task: Task, keys: &Keys, after: &str) -> Result<HistoryPreview, Status> {
+    /// `page` is the position of a dry run, and `None` before a start. Having nothing to do is a warning in a dry run,
+    /// and otherwise an error.
+    async fn preview(&self, task: Task, keys: &Keys, page: Option<&str>) -> Result<HistoryPreview, Status> {
         if self.status.settings.job.is_some() {
             return Err(self.refused(HistoryError::JobRunning));
         }
+        let after = page.unwrap_or_default();
         let (mut preview, mut next) = (HistoryPreview::default(), Some(parse_cursor(after)?));
         for _ in 0..QUERIES_MAX {
             let Some(from) = next.take() else { break };
@@ -167,15 +174,19 @@ impl History<'_> {
                 .await
                 .map_err(|error| self.refused(error))?;
         }
-        if after.is_empty() && next.is_none() && preview.examples.is_empty() {
-            return Err(Status::not_found(nothing_to_do(task, keys)));
+        preview.next = next.as_ref().map(show_cursor).unwrap_or_default();
+        if finds_nothing(after, &preview) {
+            if page.is_none() {
+                return Err(Status::not_found(nothing_to_do(task, keys)));
+            }
+            preview.warnings.push(nothing_to_do(task, keys));
         }
         let map = self.running.map.borrow().clone();
         let free = free_space::estimate(self.running, &map).filter(|_| !matches!(task, Task::Purge { .. }));
         preview.warnings.extend(free.filter(|free| *free < preview.bytes).map(|free| {
             format!("the cluster has room for only {}, so the copies would fill it; choose a prefix, or add drives", show_size(free))
         }));
-        Ok(HistoryPreview { next: next.as_ref().map(show_cursor).unwrap_or_default(), ..preview })
+        Ok(preview)
     }
 
     /// Adds the answer of one query to the preview.
@@ -221,6 +232,11 @@ impl History<'_> {
         }
         Ok(page.next)
     }
+}
+
+/// Whether this page is the only one, and has no key.
+fn finds_nothing(after: &str, preview: &HistoryPreview) -> bool {
+    after.is_empty() && preview.next.is_empty() && preview.examples.is_empty()
 }
 
 fn previewed(preview: HistoryPreview) -> HistoryJobReply {

@@ -5,18 +5,21 @@ use crate::running::Running;
 use ashlar_catalog::history::Status;
 use ashlar_member::{size::show_size, text::listed, warning::Warning};
 use ashlar_proto::admin as wire;
-use ashlar_types::{BucketName, Feature, ObjectError};
+use ashlar_types::{BucketName, Feature, ObjectError, history::BucketRef, service::BucketInfo};
 use futures_util::future::try_join_all;
 
 const QUERIES_AT_ONCE: usize = 32;
 
 /// `None` if the bucket has no history.
 pub(crate) async fn of_bucket(running: &Running, name: &BucketName) -> Result<Option<Status>, ObjectError> {
+    of_info(running, &running.gateway.buckets.get(name).await?).await
+}
+
+async fn of_info(running: &Running, info: &BucketInfo) -> Result<Option<Status>, ObjectError> {
     if !running.has(Feature::History) {
         return Ok(None);
     }
-    let info = running.gateway.buckets.get(name).await?;
-    Ok(Some(running.store.history(&info).await?).filter(has_history))
+    Ok(Some(running.store.history(info).await?).filter(has_history))
 }
 
 /// Stops at the first error, because every further bucket of that group would wait for its deadline.
@@ -28,9 +31,17 @@ pub(crate) async fn add_to_usage(running: &Running, rows: &mut [wire::UsageRow])
 }
 
 async fn add_to_row(running: &Running, row: &mut wire::UsageRow) -> Result<(), ObjectError> {
-    let Ok(name) = BucketName::parse(&row.bucket) else { return Ok(()) };
-    let status = match running.gateway.buckets.get(&name).await {
-        Ok(info) if info.owner == row.user => of_bucket(running, &name).await,
+    let buckets = &running.gateway.buckets;
+    let found = match BucketRef::parse(&row.bucket) {
+        Some(BucketRef::Name(name)) => buckets.get(&name).await.map(Some),
+        // A recovered bucket has its history in the row of its name.
+        Some(id @ BucketRef::Id(_)) => {
+            buckets.find(&id).await.map(|found| found.deletion().and(Some(found.info)))
+        }
+        None => Ok(None),
+    };
+    let status = match found {
+        Ok(Some(info)) if info.owner == row.user => of_info(running, &info).await,
         other => other.map(|_| None),
     };
     if !matches!(status, Err(ObjectError::NoSuchBucket)) {

@@ -16,7 +16,7 @@ from harness.processes import run
 from harness.s3 import error, keys_of, policy
 from harness.wait import until
 
-from features.calls import EXTRACT, send, tar
+from features.calls import EXTRACT, V4, send, tar
 
 
 class Bucket:
@@ -107,6 +107,27 @@ def test_undelete_distinguishes_keys_from_prefixes(cluster, bucket):
         expected[key] = b"old"
         assert bucket.contents() == expected
     cluster.refused("nothing to undelete", "undelete", f"{bucket.uri}/a/", "--yes")
+
+
+def test_json_is_printed_when_there_is_nothing_to_do(cluster, bucket):
+    for flag in ("--wait", "--cancel-job"):
+        done = cluster.run("bucket", "history", bucket.name, flag)
+        assert (done.returncode, json.loads(done.stdout)["job"]) == (1, None), flag
+    bucket.snapshot("create", "same")
+    for words in (("undelete",), ("purge",), ("bucket", "rollback", "--to", "same")):
+        for flag in ("--yes", "--dry-run"):
+            done = cluster.run(*words, bucket.uri, flag)
+            reply = json.loads(done.stdout)
+            assert (done.returncode, reply["job"], reply["preview"]["examples"]) == (1, None, []), words
+            assert reply["preview"]["warnings"][0].startswith("nothing to")
+    assert cluster.run("undelete", f"{bucket.uri}-missing", "--yes").stdout == ""
+
+
+def test_progress_has_the_total_of_the_preview(cluster, bucket):
+    bucket.lose("a", "b")
+    with paused_jobs(cluster):
+        assert "running: 0 of 2 done" in text(cluster, "undelete", bucket.uri, "--yes", "--no-wait")
+    assert bucket.history("--wait")["job"]["restored"] == 2
 
 
 def test_a_listed_change_restores_an_overwritten_key(cluster, bucket):
@@ -210,17 +231,21 @@ def test_a_rollback_fits_the_quota_that_its_target_fitted(cluster, bucket):
     assert bucket.contents() == {"a": bytes(600)}
 
 
-def test_a_slow_upload_does_not_reach_the_recovered_bucket(cluster, bucket):
-    url = urlsplit(bucket.s3.generate_presigned_url("put_object", {"Bucket": bucket.name, "Key": "late"}))
+@pytest.mark.parametrize("metadata", [{}, EXTRACT], ids=["plain", "tar"])
+def test_a_slow_upload_does_not_reach_the_recovered_bucket(cluster, bucket, metadata):
+    put, body = {"Bucket": bucket.name, "Key": "late", "Metadata": metadata}, tar("member")
+    url = urlsplit(cluster.s3(config=V4).generate_presigned_url("put_object", put))
+    headers = {f"x-amz-meta-{name}": value for name, value in metadata.items()}
+    headers |= {"Content-Length": str(len(body)), "Expect": "100-continue"}
     with contextlib.closing(HTTPConnection(url.netloc, timeout=20)) as upload:
-        upload.request("PUT", f"{url.path}?{url.query}", headers={"Content-Length": "4", "Expect": "100-continue"})
+        upload.request("PUT", f"{url.path}?{url.query}", headers=headers)
         assert upload.sock.recv(25) == b"HTTP/1.1 100 Continue\r\n\r\n"
         slow_from = time.monotonic() + 1
         bucket.s3.delete_bucket(Bucket=bucket.name)
         cluster.cli("bucket", "recover", bucket.name, "--as", f"{bucket.name}-new")
         # The upload is slow only after a second.
         time.sleep(max(0, slow_from - time.monotonic()))
-        upload.send(b"late")
+        upload.send(body)
         assert upload.getresponse().status == 404
     assert bucket.contents(f"{bucket.name}-new") == {}
 
@@ -270,6 +295,22 @@ def test_a_purge_frees_what_the_reports_show(cluster, bucket):
     cluster.refused("nothing to purge", "purge", f"{bucket.uri}/secret", "--yes")
     cluster.cli("jobs", "run", "history-limits")
     until("the end of the warning", warnings, equals=[])
+
+
+def test_the_reports_show_the_history_of_deleted_buckets(cluster, bucket):
+    def used(name):
+        rows = cluster.cli("usage", "--user", "root", "--bucket", name)["rows"]
+        return sum(row.get("history_bytes", 0) for row in rows)
+
+    former, size = f"sthree-{bucket.history()['id']}", 1000 + 512
+    bucket.lose("key", body=bytes(1000))
+    bucket.s3.delete_bucket(Bucket=bucket.name)
+    bucket.s3.create_bucket(Bucket=bucket.name)
+    assert (used(former), used(bucket.name)) == (size, 0)
+    assert cluster.cli("bucket", "info", bucket.name)["deleted_history_bytes"] == size
+    cluster.cli("bucket", "recover", former, "--as", f"{bucket.name}-back")
+    assert (used(former), used(f"{bucket.name}-back")) == (0, size)
+    assert "deleted_history_bytes" not in cluster.cli("bucket", "info", bucket.name)
 
 
 def test_the_lock_delays_what_destroys(cluster, bucket):

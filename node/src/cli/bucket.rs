@@ -116,6 +116,9 @@ struct Details<'a> {
     created_ms: Option<u64>,
     /// `None` for a user who may not see it, and from an older node.
     layout: Option<wire::BucketRangesReply>,
+    /// The history of the deleted buckets that had this name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deleted_history_bytes: Option<u64>,
 }
 
 #[derive(Args)]
@@ -328,15 +331,20 @@ impl Info {
             reply => reply?.buckets,
         };
         let listed = buckets.iter().find(|bucket| bucket.name == stats.bucket);
+        let deleted_history_bytes = Box::pin(history::deleted_bytes(&admin, &stats.bucket)).await?;
         if admin.json {
             return print_json(&Details {
                 stats: &stats,
                 owner: listed.map(|bucket| bucket.owner.as_str()),
                 created_ms: listed.map(|bucket| bucket.created_ms),
                 layout,
+                deleted_history_bytes,
             });
         }
         print(&stats);
+        if let Some(bytes) = deleted_history_bytes {
+            println!("earlier history      {}, in deleted buckets of this name", size(bytes));
+        }
         if let Some(bucket) = listed {
             println!("owner                {}", bucket.owner);
             println!("created              {}", utc_minute(bucket.created_ms));

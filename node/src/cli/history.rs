@@ -9,7 +9,7 @@ mod snapshot;
 
 pub(super) use changes::Deleted;
 pub(super) use job::{Purge, Rollback, Undelete};
-pub(super) use recover::{Recover, list_deleted};
+pub(super) use recover::{Recover, deleted_bytes, list_deleted};
 pub(super) use settings::History;
 pub(super) use snapshot::Snapshot;
 

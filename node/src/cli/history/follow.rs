@@ -2,7 +2,7 @@
 
 use super::{count, time};
 use crate::cli::{Admin, escape, print_json, status::size};
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use ashlar_proto::admin::{self as wire, HistoryJob, HistoryPreview};
 use ashlar_runtime::{Clock, RealClock};
 use ashlar_types::Timestamp;
@@ -36,6 +36,23 @@ pub(super) fn is_running(job: &HistoryJob) -> bool {
     job.state == "running"
 }
 
+/// The keys or changes that the preview has counted.
+pub(super) fn total(preview: &HistoryPreview) -> u64 {
+    preview.restore + preview.replace + preview.remove
+}
+
+/// Fails with the reason. With `--json`, it first prints a reply without a job.
+pub(super) fn nothing_to_do(
+    admin: &Admin,
+    preview: Option<HistoryPreview>,
+    reason: &str,
+) -> anyhow::Result<()> {
+    if admin.json {
+        print_json(&wire::HistoryJobReply { preview, ..Default::default() })?;
+    }
+    bail!("{reason}")
+}
+
 /// Fails unless the job finishes, changes something and has no failed key.
 pub(super) async fn until_end(
     admin: &Admin,
@@ -45,7 +62,7 @@ pub(super) async fn until_end(
 ) -> anyhow::Result<()> {
     let (mut client, mut ticker, mut pause) = (admin.open().await?, Ticker::new(), POLL_MIN);
     while is_running(&job) {
-        ticker.show(&progress(&job));
+        ticker.show(&progress(&job, preview.as_ref()));
         ticker.clock.sleep(pause).await;
         pause = POLL_MAX.min(pause + POLL_MIN);
         let history = client.call(wire::ShowHistoryRequest { bucket: bucket.into() }).await;
@@ -82,7 +99,7 @@ pub(super) fn report(
     {
         println!("and {more} more");
     }
-    println!("{}", progress(job));
+    println!("{}", progress(job, preview.as_ref()));
     if let Some(undo) = &job.undo {
         let until = undo.expires_ms.map(|end| format!(" (until {})", time(end))).unwrap_or_default();
         println!("to undo it{until}: ashlar bucket rollback {} --to {}", target(bucket, job), undo.name);
@@ -90,8 +107,13 @@ pub(super) fn report(
     Ok(())
 }
 
-pub(super) fn progress(job: &HistoryJob) -> String {
+pub(super) fn progress(job: &HistoryJob, preview: Option<&HistoryPreview>) -> String {
     let mut parts = Vec::new();
+    if let Some(preview) = preview.filter(|_| is_running(job)) {
+        let done = job.restored + job.removed + job.skipped + job.failed;
+        let bound = if preview.next.is_empty() { "" } else { "at least " };
+        parts.push(format!("{done} of {bound}{} done", total(preview).max(done)));
+    }
     if job.kind == "purge" {
         parts.push(format!("{} removed, {} freed", count(job.removed, "change"), size(job.bytes)));
     } else {

@@ -1,8 +1,12 @@
 //! `ashlar undelete`, `ashlar bucket rollback` and `ashlar purge`: the preview, the confirmation and the start.
 
-use super::{count, follow, print_delayed};
+use super::{
+    count,
+    follow::{self, total},
+    print_delayed,
+};
 use crate::cli::{Admin, escape, print_json, print_text, print_warnings, retire::ask, s3_uri, status::size};
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use ashlar_proto::admin::{self as wire, Call, HistoryJobReply, HistoryPreview};
 use clap::Args;
 
@@ -149,8 +153,11 @@ impl Job {
             }
             progress.show(&format!("counting: {} so far", total(&preview)));
         }
-        ensure!(total(&preview) > 0, "there is nothing to do for {}", self.place());
         print_warnings(&preview.warnings);
+        if total(&preview) == 0 {
+            let reason = format!("there is nothing to do for {}", self.place());
+            return follow::nothing_to_do(admin, Some(preview), &reason);
+        }
         let partly = if preview.next.is_empty() { "" } else { " Only the first keys were counted." };
         let text = examples(&preview) + &describe(&self.place(), &preview) + partly;
         if self.dry_run {
@@ -218,10 +225,6 @@ fn sum(earlier: HistoryPreview, page: HistoryPreview) -> HistoryPreview {
         examples: if earlier.examples.is_empty() { page.examples } else { earlier.examples },
         ..page
     }
-}
-
-fn total(preview: &HistoryPreview) -> u64 {
-    preview.restore + preview.replace + preview.remove
 }
 
 fn examples(preview: &HistoryPreview) -> String {

@@ -1,7 +1,9 @@
 //! `ashlar bucket list --deleted` and `ashlar bucket recover`.
 
 use super::{recoverable, time};
-use crate::cli::{Admin, print_json, print_text, print_warnings, s3_uri, status::size, table};
+use crate::cli::{
+    Admin, connection::is_refusal, print_json, print_text, print_warnings, s3_uri, status::size, table,
+};
 use ashlar_proto::admin as wire;
 use clap::Args;
 
@@ -35,6 +37,27 @@ impl Recover {
             "Restore its objects with `ashlar undelete s3://{name}` or `ashlar bucket rollback {name} --to TIME`."
         );
         Ok(())
+    }
+}
+
+/// The history of the deleted buckets that had this name. `None`: there are none, or the node refuses to list them.
+pub(in crate::cli) async fn deleted_bytes(admin: &Admin, name: &str) -> anyhow::Result<Option<u64>> {
+    // The list is sorted by name, and a name sorts just before its own entries.
+    let (mut client, mut after, mut sizes) = (admin.open().await?, name.to_owned(), Vec::new());
+    loop {
+        let page = match client
+            .call(wire::ListDeletedBucketsRequest { after: Some(after), limit: Some(10) })
+            .await
+        {
+            Err(error) if is_refusal(&error) => return Ok(None),
+            page => page?,
+        };
+        let namesakes = page.buckets.iter().filter(|deleted| deleted.name == name);
+        sizes.extend(namesakes.filter_map(|deleted| deleted.history_bytes));
+        if page.next.is_empty() || page.buckets.iter().any(|deleted| deleted.name != name) {
+            return Ok(sizes.into_iter().reduce(u64::saturating_add));
+        }
+        after = page.next;
     }
 }
 

@@ -4,7 +4,6 @@ use super::{count, duration, follow, print_delayed, recoverable, schedule, time}
 use crate::cli::{
     Admin, connection::is_denied, print_json, print_warnings, retire::ask, s3_uri, status::size,
 };
-use anyhow::Context;
 use ashlar_proto::admin as wire;
 use clap::Args;
 use serde_json::json;
@@ -60,14 +59,17 @@ impl History {
         }
         let history = admin.ask(wire::ShowHistoryRequest { bucket: bucket.clone() }).await?;
         if wait {
-            let job =
-                history.job.with_context(|| format!("{bucket} has had no undelete, rollback or purge"))?;
+            let Some(job) = history.job else {
+                let reason = format!("{bucket} has had no undelete, rollback or purge");
+                return follow::nothing_to_do(&admin, None, &reason);
+            };
             return follow::until_end(&admin, &bucket, None, job).await;
         }
         if cancel_job {
-            let job = history.job.filter(follow::is_running);
-            let job =
-                job.with_context(|| format!("no undelete, rollback or purge of {bucket} is running"))?.id;
+            let Some(job) = history.job.filter(follow::is_running).map(|job| job.id) else {
+                let reason = format!("no undelete, rollback or purge of {bucket} is running");
+                return follow::nothing_to_do(&admin, None, &reason);
+            };
             let job = admin.change(wire::CancelHistoryJobRequest { bucket: bucket.clone(), job }).await?;
             return follow::report(&admin, &bucket, None, &job);
         }
@@ -165,7 +167,7 @@ fn print(history: &wire::BucketHistory) {
         println!("waiting    request {id} by {user}, due {}: {what}", time(*due_ms));
     }
     if let Some(job) = &history.job {
-        println!("job        {}", follow::progress(job));
+        println!("job        {}", follow::progress(job, None));
         println!(
             "           {}, started {} by {}",
             follow::target(&history.bucket, job),
