@@ -12,7 +12,7 @@ from generator import ROOT
 from generator.markdown import prose, sentence, uncommented
 
 NODE_SOURCES = ["member/src/config.rs", "member/src/config/*.rs", "member/src/sizing.rs", "outbound/src/settings.rs"]
-CLUSTER_SOURCE = ROOT / "member/src/cluster/settings.rs"
+CLUSTER_SOURCE = ROOT / "member/src/cluster/settings/table.rs"
 
 # What a Rust type is in TOML.
 VALUES = {
