@@ -57,7 +57,7 @@ pub(crate) async fn replace(
     let refused = |error: CaError| Status::failed_precondition(with_causes(&error));
     let (before, mut tokens) = (running.renewal.current(), 0);
     let done = match step.as_str() {
-        "status" => Ok(()),
+        "status" => running.refresh_ca().await,
         "start" => {
             tokens = ca_members(&running.map.borrow()).len().saturating_sub(1);
             running.start_ca()

@@ -129,6 +129,23 @@ def test_a_single_node_guards_its_new_key_until_the_confirmation(ashlar, folder)
         assert str(cluster.audit()).count("ReplaceCa") == 5
 
 
+def test_status_shows_a_step_on_another_node_at_once(ashlar):
+    with Nodes(ashlar) as cluster:
+
+        def stages(node):
+            return [it["stage"] for it in cluster.step("status", node=node)["nodes"]]
+
+        cluster.step("start")
+        cluster.join_ca(1)
+        assert stages(0) == ["joined", "joined", ""]
+        cluster.join_ca(2)
+        assert stages(0) == ["joined"] * 3
+        cluster.step("finish")
+        cluster.sees({1, 2, 3}, 1)
+        cluster.step("confirm")
+        assert stages(1)[:2] == ["confirmed"] * 2
+
+
 @release
 def test_no_request_fails_during_two_replacements(ashlar):
     with Nodes(ashlar) as cluster:

@@ -136,6 +136,22 @@ impl Member {
         Ok(())
     }
 
+    /// Asks the other nodes for their stages, and follows them.
+    #[ashlar_runtime::boxed]
+    pub async fn refresh_ca(&self) -> Result<(), CaError> {
+        let map = Arc::clone(&self.map.borrow());
+        self.health.refresh(&self.env, &self.peers, &map).await;
+        self.follow_ca(&map).map_err(CaError::Step)
+    }
+
+    /// Advances to the furthest stage that another node has proven.
+    fn follow_ca(&self, map: &ClusterMap) -> Result<(), StepError> {
+        self.change_ca(|current| {
+            let furthest = map.nodes.keys().filter_map(|node| self.proven(current, *node)).max();
+            Ok(furthest.and_then(|stage| current.advanced(stage)))
+        })
+    }
+
     fn change_ca(
         &self,
         step: impl FnOnce(&Certificates) -> Result<Option<Certificates>, StepError>,
@@ -197,7 +213,7 @@ fn groups_without_majority(map: &ClusterMap, without: &[NodeId]) -> Vec<GroupId>
     stopped.map(|(id, _)| *id).collect()
 }
 
-/// Advances to the furthest stage that another node proves. Runs until the node stops.
+/// Follows the other nodes' stages until the node stops.
 #[ashlar_runtime::boxed]
 pub(crate) async fn follow(member: Weak<Member>, mut certificates: watch::Receiver<Arc<Certificates>>) {
     let (mut reconnected, mut has_failed) = (Vec::new(), false);
@@ -214,10 +230,7 @@ pub(crate) async fn follow(member: Weak<Member>, mut certificates: watch::Receiv
             joined.push(pair);
         }
         reconnected = joined;
-        let followed = member.change_ca(|current| {
-            let furthest = map.nodes.keys().filter_map(|node| member.proven(current, *node)).max();
-            Ok(furthest.and_then(|stage| current.advanced(stage)))
-        });
+        let followed = member.follow_ca(&map);
         if let (Err(error), false) = (&followed, has_failed) {
             tracing::error!(error = with_causes(error), "cannot follow the replacement of the CA; retrying");
         }
