@@ -1,7 +1,7 @@
 ---
 # Replaces the cluster's CA. Hosts in `-e ashlar_lock_out=HOST,HOST` are not contacted, and end up locked out.
 # Until the replacement is confirmed, another run continues it, and readmits hosts that were down.
-# With hosts to lock out, it begins a new one if the last has finished.
+# With hosts to lock out, it then makes a new one, because those hosts may have the last CA.
 - name: Require hosts
   ansible.builtin.import_playbook: require-hosts.yml
 

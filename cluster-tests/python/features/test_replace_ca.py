@@ -342,6 +342,15 @@ def test_the_playbook_with_local_connections(ashlar, folder):
         stolen, second, third = (cluster.step("status", node=node)["fingerprint"] for node in range(3))
         assert stolen != second == third
 
+        # The locked-out host is the first in the inventory, and is at `finished` too.
+        play()
+        cluster.sees({1, 2, 3})
+        cluster.step("start", node=1)
+        cluster.join_ca(0, source=1)
+        assert play("-e", "ashlar_lock_out=host0")[1][1:] == ["finished"] * 2
+        stolen, second, third = (cluster.step("status", node=node)["fingerprint"] for node in range(3))
+        assert stolen != second == third
+
 
 @release
 def test_a_node_that_was_removed_while_frozen_serves_nothing(ashlar):

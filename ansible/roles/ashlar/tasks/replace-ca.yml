@@ -14,13 +14,20 @@
 
 - name: Note the CA of the node
   ansible.builtin.set_fact:
-    ashlar_ca: "{{ ashlar_ca_asked.stdout | from_json }}"
+    ashlar_ca: "{{ reply }}"
+    ashlar_ca_sees_majority: "{{ (reply.nodes | selectattr('up') | list | length) * 2 > reply.nodes | length }}"
+  vars:
+    reply: "{{ ashlar_ca_asked.stdout | from_json }}"
 
+# A host that is locked out sees no majority, and its stage is that of an earlier replacement.
 - name: Choose the host that has or creates the new CA
   ansible.builtin.set_fact:
-    ashlar_ca_source: "{{ (joined + finished + ansible_play_hosts) | first }}"
+    ashlar_ca_source: "{{ (joined + finished + candidates) | first }}"
+    ashlar_ca_is_under_way: "{{ (joined + finished) | length > 0 }}"
   vars:
-    stages: "{{ ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars, ['ashlar_ca', 'stage'])) | list }}"
+    majorities: "{{ ansible_play_hosts | map('extract', hostvars, 'ashlar_ca_sees_majority') | map('bool') | list }}"
+    candidates: "{{ ansible_play_hosts | zip(majorities) | selectattr(1) | map('first') | list or ansible_play_hosts }}"
+    stages: "{{ candidates | zip(candidates | map('extract', hostvars, ['ashlar_ca', 'stage'])) | list }}"
     joined: "{{ stages | selectattr(1, 'equalto', 'joined') | map('first') | list }}"
     finished: "{{ stages | selectattr(1, 'equalto', 'finished') | map('first') | list }}"
 
@@ -28,69 +35,34 @@
   ansible.builtin.meta: end_play
   when: ansible_check_mode
 
-# A host to lock out may have got the CA of a finished replacement.
-- name: Create the new CA
-  ansible.builtin.command:
-    argv: "{{ ashlar_ca_command + ['start'] + ashlar_admin }}"
-  when: >-
-    inventory_hostname == ashlar_ca_source and (ashlar_ca.stage in ["original", "confirmed"]
-    or ashlar_ca.stage == "finished" and ashlar_ca_left_out | length > 0)
-  register: ashlar_ca_started
-  changed_when: true
-  failed_when: false
-  no_log: true
+- name: Continue the replacement that is under way
+  ansible.builtin.include_tasks: finish-ca.yml
+  vars:
+    ashlar_ca_must_join: "{{ ashlar_ca.fingerprint != hostvars[ashlar_ca_source].ashlar_ca.fingerprint }}"
+  when: ashlar_ca_is_under_way | bool
 
-- name: Say why the CA was not created
-  ansible.builtin.fail:
-    msg: "{{ ashlar_ca_started.stderr }}"
-  when: ashlar_ca_started.rc | default(0) != 0
-
-- name: Join the new CA
-  when: >-
-    inventory_hostname != ashlar_ca_source and (hostvars[ashlar_ca_source].ashlar_ca_started is not skipped
-    or ashlar_ca.fingerprint != hostvars[ashlar_ca_source].ashlar_ca.fingerprint)
+# A host to lock out may have any CA that existed before this run.
+- name: Make a new replacement
+  when: not ashlar_ca_is_under_way | bool or ashlar_ca_left_out | length > 0
   block:
-    - name: Get a token
+    - name: Create the new CA
       ansible.builtin.command:
-        argv: "{{ ashlar_ca_command + ['token'] + ashlar_admin }}"
-      register: ashlar_ca_token
-      changed_when: false
-      no_log: true
-      delegate_to: "{{ ashlar_ca_source }}"
-
-    - name: Use the token
-      ansible.builtin.command:
-        argv: "{{ ashlar_ca_command + ['join', '--peer', (ashlar_ca_token.stdout | from_json).peer, '--token', '-'] + ashlar_admin }}"
-        stdin: "{{ (ashlar_ca_token.stdout | from_json).tokens | first }}"
-      register: ashlar_ca_joined
+        argv: "{{ ashlar_ca_command + ['start'] + ashlar_admin }}"
+      when: inventory_hostname == ashlar_ca_source
+      register: ashlar_ca_started
       changed_when: true
       failed_when: false
       no_log: true
 
-    - name: Say why the node did not join
+    - name: Say why the CA was not created
       ansible.builtin.fail:
-        msg: "{{ ashlar_ca_joined.stderr }}"
-      when: ashlar_ca_joined.rc != 0
+        msg: "{{ ashlar_ca_started.stderr }}"
+      when: ashlar_ca_started.rc | default(0) != 0
 
-# On every host, so that no node depends on hearing of it from another.
-- name: Lock the old CA out
-  ansible.builtin.command:
-    argv: "{{ ashlar_ca_command + ['finish'] + (['--without', without | join(',')] if without else []) + ashlar_admin }}"
-  vars:
-    addresses: >-
-      [{% for host in ashlar_ca_left_out %}"{{ hostvars[host].ashlar_address | default(hostvars[host].ansible_host) | default(host) }}:{{
-      hostvars[host].ashlar_rpc_listen | default(ashlar_rpc_listen) | split(':') | last }}"{{ '' if loop.last else ',' }}{% endfor %}]
-    without: "{{ ashlar_ca.nodes | selectattr('rpc', 'in', addresses | from_json) | map(attribute='id') | list }}"
-  register: ashlar_ca_finished
-  changed_when: ashlar_ca_finished.rc == 0 and (ashlar_ca_finished.stdout | from_json).changed
-
-- name: Require that the hosts to lock out lack the new CA
-  ansible.builtin.assert:
-    that: (ashlar_ca_finished.stdout | from_json).warnings | length == 0
-    fail_msg: >-
-      {{ (ashlar_ca_finished.stdout | from_json).warnings | join('. ') }}: run `ashlar cluster replace-ca start` on one node,
-      then this playbook.
-    quiet: true
+    - name: Finish the new replacement
+      ansible.builtin.include_tasks: finish-ca.yml
+      vars:
+        ashlar_ca_must_join: "{{ inventory_hostname != ashlar_ca_source }}"
 
 - name: List the other secrets
   ansible.builtin.debug:
