@@ -8,7 +8,7 @@ pub mod from_drives;
 mod identity;
 mod shards;
 
-pub use identity::{RESTORED_CA, ca_warning};
+pub use identity::{ca_warning, node_ca_warning};
 pub use shards::{Collected, collect};
 
 use ashlar_gateway::audit::{AuditLog, OPERATOR};
@@ -119,7 +119,10 @@ fn follow_restore(env: &Env, home: Home<'_>, from: &Path, known: &Identity) -> R
         age::set_aside(disk, data_dir, &data_dir.join("metadata"))
             .map_err(|source| BackupError::Io { path: data_dir.to_owned(), source })?;
     }
-    identity::certify(env, known, home, from)?;
+    // The restored state may be older than a replacement of the CA.
+    if !identity::has_locked_out(disk, data_dir, from, known.cluster) {
+        identity::certify(env, known, home, from)?;
+    }
     Ok(restored.store(known, disk, data_dir)?)
 }
 

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from botocore.exceptions import BotoCoreError
+from features.archive import collect, kill, offline
 from harness import ROOT
 from harness.cluster import Cluster
 from harness.dev import running_dev
@@ -295,6 +296,30 @@ def test_the_archive_has_the_new_key_only_after_the_confirmation(ashlar, folder,
         cluster.sees({1})
         status = cluster.step("status")
         assert (status["fingerprint"] == fingerprint, status["stage"] == "confirmed") == (is_confirmed, is_confirmed)
+
+
+@release
+def test_a_restore_from_the_drives_gives_no_node_a_ca_that_it_has_locked_out(ashlar, folder):
+    with Nodes(ashlar) as cluster:
+        for command in ("new-key", "confirm-key"):
+            cluster.cli("backup", command, folder / "recovery")
+        cluster.step("start", node=1)
+        cluster.join_ca(2, source=1)
+        fingerprint = cluster.step("finish", "--without", "1", node=1)["fingerprint"]
+        kill(cluster, wipe=False)
+
+        # The restoring node has the old CA.
+        options = ("--from-drives", "--recovery-key", folder / "recovery", "--yes")
+        report = json.loads(offline(cluster, 0, "metadata", collect(cluster, [1, 2]), *options).stdout)
+        for node in (1, 2):
+            assert "keeps its CA" in offline(cluster, node, "node", report["identity_dir"]).stderr
+        for node in range(3):
+            cluster.restart(node)
+        cluster.sees({1})
+        cluster.sees({2, 3}, 1)
+        assert cluster.join_ca(0, source=1)["fingerprint"] == fingerprint
+        cluster.sees({1, 2, 3})
+        until("a node that kept its CA to serve", lambda: error(cluster.s3(node=1).list_buckets), equals=None)
 
 
 @release

@@ -36,6 +36,7 @@ def test_reinstalled_hosts_get_their_cluster_back_from_the_drives(ashlar, boot_h
     assert "all secret keys and passwords are lost" in playbooks.play("restore.yml", fails=True)
     output = playbooks.play("restore.yml", "-e", f"ashlar_recovery_key={key}")
     assert "the restore from the drives has all changes until" in output, output
+    assert "If the CA was replaced since" in output, output
     assert key.read_text().strip() not in output
     store.compare("n2")
     until("the report", lambda: status(first)["verdict"]["restore"]["groups_left"], 120, equals=[])

@@ -147,6 +147,12 @@ impl Certificates {
         if self.replacement.retired.contains(&authority) { Err(StepError::Retired) } else { Ok(()) }
     }
 
+    /// Whether `other` trusts a CA that this node has locked out.
+    pub fn has_locked_out(&self, other: &Self) -> bool {
+        let previous = other.replacement.previous.iter().map(|(previous, _)| previous);
+        previous.chain([&other.authority]).any(|ca| self.replacement.retired.contains(&ca.fingerprint()))
+    }
+
     /// Takes the stage of the offering node. The node gets a new key, because a backup may have leaked its old one, and
     /// it never begins to trust an old CA.
     pub fn joined(&self, env: &Env, node: NodeId, offer: Offer) -> Result<Self, StepError> {

@@ -161,7 +161,8 @@ impl Node {
     fn run(self) -> anyhow::Result<()> {
         let (data_dir, drives) = directories(&self.config)?;
         let identity = restore_node(&Env::real(), Home { data_dir: &data_dir, drives: &drives }, &self.dir)?;
-        super::print_warnings(&[crate::restore::RESTORED_CA.to_owned()]);
+        let warning = crate::restore::node_ca_warning(&RealDisk, &data_dir, &self.dir, identity.cluster);
+        super::print_warnings(&[warning.to_owned()]);
         if self.json {
             let drives: Vec<u32> = identity.drives.iter().map(|drive| drive.id.0).collect();
             return print_json(

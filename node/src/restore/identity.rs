@@ -17,7 +17,7 @@ use ashlar_member::{
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::{Disk, Env};
 use ashlar_storage::DriveStore;
-use ashlar_types::{DriveUuid, NodeId};
+use ashlar_types::{ClusterId, DriveUuid, NodeId};
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -69,18 +69,33 @@ pub(super) fn certify(
     Ok(certificates.reissue(env, identity.node)?.store(&*env.disk, home.data_dir)?)
 }
 
+/// Whether the node in `data_dir` has locked out a CA of `from`. A node without readable certificates has not.
+pub(super) fn has_locked_out(disk: &dyn Disk, data_dir: &Path, from: &Path, cluster: ClusterId) -> bool {
+    let load = |dir: &Path| Certificates::load(disk, dir, cluster).ok();
+    load(data_dir).zip(load(from)).is_some_and(|(own, restored)| own.has_locked_out(&restored))
+}
+
 /// The warning for a node that has taken its CA from a backup or an archive. Neither knows of a later replacement.
-pub const RESTORED_CA: &str = "this node has the CA of the restored state. If the CA was replaced since, a stolen node or \
+const RESTORED_CA: &str = "this node has the CA of the restored state. If the CA was replaced since, a stolen node or \
     backup can pose as a peer of this node: run `ashlar cluster replace-ca join` if other nodes have the new CA, and else \
     replace it again";
 /// The warning for metadata that is restored on a node whose CA was replaced.
 const RESTORED_SECRETS: &str = "the CA was replaced, and secrets that were changed after the restored state are valid \
-    again: change them, and replace the CA again";
+    again. Root's old keys can obtain the CA's key: replace the CA again, and then change the secrets";
+/// The warning for a node that has refused the CA of a restore.
+const KEPT_CA: &str = "this node keeps its CA, because it has locked out that of the restored state. Start all nodes, and \
+    run `ashlar cluster replace-ca join` on those with the restored CA, with tokens from this node. Then replace the CA \
+    again, because the old secrets are valid again";
 
 /// The warning about the CA for a restore of metadata into `data_dir`. Call it before the restore.
 pub fn ca_warning(disk: &dyn Disk, data_dir: &Path) -> Option<&'static str> {
     let Ok(Some(identity)) = Identity::load(disk, data_dir) else { return Some(RESTORED_CA) };
     Certificates::load(disk, data_dir, identity.cluster).ok()?.stage().map(|_| RESTORED_SECRETS)
+}
+
+/// The warning about the CA for a node that was restored from `from`. Call it after the restore.
+pub fn node_ca_warning(disk: &dyn Disk, data_dir: &Path, from: &Path, cluster: ClusterId) -> &'static str {
+    if has_locked_out(disk, data_dir, from, cluster) { KEPT_CA } else { RESTORED_CA }
 }
 
 fn maker(disk: &dyn Disk, from: &Path) -> Result<Identity, BackupError> {

@@ -141,7 +141,12 @@
         - name: Restore the identity
           ansible.builtin.command:
             argv: [ashlar, restore, node, "{{ work }}/shards"]
+          register: ashlar_identity_restored
           changed_when: true
+
+        - name: Report which CA the host has
+          ansible.builtin.debug:
+            msg: "{{ ashlar_identity_restored.stderr }}"
   always:
     - name: Remove the temporary files
       ansible.builtin.file:
@@ -183,7 +188,8 @@
 - name: Report the result
   ansible.builtin.debug:
     msg: >-
-      {{ (ashlar_status.stdout | from_json).verdict.warnings | map(attribute="what") | list + result.warnings
+      {{ (ashlar_status.stdout | from_json).verdict.warnings | map(attribute="what") | list
+      + ashlar_replayed.stderr_lines | select("match", "warning: ") | list
       + (["All secret keys are lost: `ashlar user key add` on a node creates new ones."] if result.access_key else [])
       + ["Check your data, and run `ashlar restore confirm` on a node. Then run site.yml and backup.yml."] }}
   vars:
