@@ -12,7 +12,11 @@ use serde_json::json;
 use tonic::Status;
 
 /// The secrets of group 0 (see `ashlar_catalog::archive::secrets`) and of a node's files, with the way to change each.
-const SECRETS: [(&str, &str); 11] = [
+const SECRETS: [(&str, &str); 12] = [
+    (
+        "root's access to a paired site, which reveals that site's CA and the new keys that you give it",
+        "finish a replacement there too before you change any secret, and confirm on both sites last",
+    ),
     (
         "the secret keys of all users, root and paired sites included",
         "`ashlar user key add`, then `ashlar user key delete` for the old key",

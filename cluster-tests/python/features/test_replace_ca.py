@@ -119,6 +119,7 @@ def test_a_single_node_guards_its_new_key_until_the_confirmation(ashlar, folder)
         assert (finished["changed"], cluster.step("finish")["changed"]) == (True, False)
         assert finished["fingerprint"] != first
         assert "revoke-sessions --all" in str(finished["secrets"])
+        assert "paired site" in finished["secrets"][0]["what"]
         assert cluster.warnings() == {UNCONFIRMED}
         cluster.refused("cannot be cancelled", *CA, "cancel")
         for words in revealing:
