@@ -177,7 +177,7 @@ struct FileS3 {
     /// `docs/operations/proxies.md`.
     #[serde(default)]
     trusted_proxies: Vec<String>,
-    /// How those proxies name the client. Default: `"x-forwarded-for"`.
+    /// The header or protocol by which those proxies name the client. Default: `"x-forwarded-for"`.
     proxy_source: Option<ProxySource>,
     /// The server certificate followed by its chain, as PEM. Needs `tls_key`. Default: plain HTTP.
     tls_cert: Option<PathBuf>,

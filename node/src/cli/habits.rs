@@ -5,7 +5,7 @@
 use clap::error::{ContextKind, ErrorKind};
 use std::ffi::OsString;
 
-/// What is wrong with a line.
+/// The mistake in a command line.
 #[derive(Clone, Copy)]
 enum Mistake {
     /// One of these words, separated by spaces, is not a command or not an option here.

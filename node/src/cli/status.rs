@@ -42,7 +42,7 @@ pub(super) struct Status {
     verbose: bool,
 }
 
-/// How much of the cluster's internals the text shows.
+/// The amount of the cluster's internals that the text shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Detail {
     Normal,

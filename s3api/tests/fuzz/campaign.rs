@@ -13,7 +13,7 @@ const LEN_MAX: usize = 4096;
 const TIME_MAX: Duration = Duration::from_secs(1);
 /// The elapsed time for one input, which also covers work on other threads.
 const ELAPSED_MAX: Duration = Duration::from_secs(20);
-/// How far one input may raise the peak memory of the process, which other tests share.
+/// The most by which one input may raise the peak memory of the process, which other tests share.
 const GROWTH_MAX_KIB: u64 = 256 << 10;
 
 /// Whether the parser accepted the input. The error names the property that was violated.
