@@ -5,6 +5,7 @@ import statistics
 import tarfile
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from urllib.request import urlopen
 
 import pytest
@@ -30,12 +31,12 @@ def hidden(cluster):
     return cluster.cli("bucket", "history", "kept")["hidden_versions"]
 
 
-def writer(cluster, size):
+def writer(cluster, size, prefix="key"):
     """A function that writes the same keys so many times. With archives, the client is not the bottleneck."""
     archive, s3 = io.BytesIO(), cluster.s3()
     with tarfile.open(fileobj=archive, mode="w") as tar:
         for number in range(KEYS):
-            member = tarfile.TarInfo(f"key{number}")
+            member = tarfile.TarInfo(f"{prefix}{number}")
             member.size = size
             tar.addfile(member, io.BytesIO(bytes(size)))
     upload = {"Key": "all.tar", "Body": archive.getvalue(), "Metadata": {"snowball-auto-extract": "true"}}
@@ -53,10 +54,16 @@ def seconds(work, *arguments):
     return time.monotonic() - began
 
 
-def ratio(measure, rounds=ROUNDS):
-    """The median of `kept` against `plain`, which take turns to begin."""
-    pairs = [{bucket: measure(bucket) for bucket in BUCKETS[:: (-1) ** turn]} for turn in range(rounds)]
-    return statistics.median(pair["kept"] / pair["plain"] for pair in pairs)
+def ratio(measure, rounds=ROUNDS, prepare=lambda _: None):
+    """The median of `kept` against `plain`, which take turns to begin. Both are prepared before either is measured."""
+
+    def pair(buckets):
+        for bucket in buckets:
+            prepare(bucket)
+        found = {bucket: measure(bucket) for bucket in buckets}
+        return found["kept"] / found["plain"]
+
+    return statistics.median(pair(BUCKETS[:: (-1) ** turn]) for turn in range(rounds))
 
 
 def test_writes_and_deletes_keep_their_rate(new_cluster, check_figures):
@@ -78,30 +85,32 @@ def test_writes_and_deletes_keep_their_rate(new_cluster, check_figures):
 def test_a_million_hidden_versions_slow_down_nothing(new_cluster, check_figures):
     cluster = with_buckets(new_cluster(nodes=1, drives=4, capacity="4 GiB"))
     write, s3 = writer(cluster, 0), cluster.s3()
-    write("plain", 1)
-    write("kept", 1001)
+    for bucket in BUCKETS[::-1]:
+        writer(cluster, 0, "once")(bucket, 1)
+        write(bucket, 1001)
     assert hidden(cluster) == 1_000_000
 
-    def listing(bucket):
+    def listing(prefix, bucket):
+        url = s3.generate_presigned_url("list_objects_v2", {"Bucket": bucket, "Prefix": prefix})
+        began = time.monotonic()
         # boto3 would spend most of the time on the XML.
-        with urlopen(s3.generate_presigned_url("list_objects_v2", {"Bucket": bucket})) as page:
+        with urlopen(url) as page:
             assert page.read().count(b"<Key>") == KEYS
-
-    def listing_after_overwrites(bucket):
-        # Replaced rows in the engine's write buffer slow a listing down, also without history, so both get them.
-        write(bucket, 1)
-        return seconds(listing, bucket)
+        return time.monotonic() - began
 
     def snapshot(bucket):
         taken = seconds(cluster.cli, "bucket", "snapshot", "create", bucket, "timed")
         cluster.cli("bucket", "snapshot", "delete", bucket, "timed", "--yes")
         return taken
 
-    listings, snapshots = ratio(listing_after_overwrites, 99), ratio(snapshot, 19)
+    # Replaced rows slow a listing down until the engine merges its tables. The writes cover all phases of that cycle.
+    overwritten = ratio(partial(listing, "key"), 199, prepare=lambda bucket: write(bucket, 1))
+    snapshots, listings = ratio(snapshot, 19), ratio(partial(listing, "once"), 199)
     cluster.cli("bucket", "history", "kept", "--keep", "off", "--yes")
     expiry = seconds(lambda: until("the expiry", lambda: hidden(cluster), 600, equals=0, interval=1))
     print(f"a million versions expire in {expiry:.0f} s")
     check_figures(
         Figure("listing_beside_a_million_hidden", listings, "<=", 1.1, 1.3),
+        Figure("listing_during_overwrites_with_history", overwritten, "<=", 1.1, 1.3),
         Figure("snapshot_beside_a_million_hidden", snapshots, "<=", 1.1, 1.3),
     )
