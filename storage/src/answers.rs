@@ -66,10 +66,10 @@ pub struct RecoveryReport {
     pub replayed_bytes: u64,
     /// The number at which the log continues.
     pub next_record: u64,
-    /// The log ended in a batch that is not whole: one that was never acknowledged, unless the device damaged the very
-    /// last one, which cannot be told from it.
+    /// The log ended in an incomplete batch. It was never acknowledged, unless the device damaged the last
+    /// batch; the two cases are indistinguishable.
     pub torn_tail: bool,
-    /// Bytes of the log that did not verify though the log goes on behind them.
+    /// Regions of the log that failed verification although the log continues after them.
     pub damaged: Vec<DamagedRegion>,
     /// Shards that were acknowledged and cannot be read: to be rebuilt from other drives. Shards whose very names were lost
     /// in a damaged region are found by comparing the drive with the metadata.

@@ -30,7 +30,7 @@ use std::{collections::BTreeMap, io};
 /// The batch buffer grows in steps of this.
 const BUFFER_STEP: usize = 256 << 10;
 
-/// Where the log goes on.
+/// The log's append position.
 #[derive(Debug)]
 pub(crate) struct Tail {
     /// `None` before the first batch of a drive.
@@ -108,7 +108,7 @@ impl Committer {
             jobs.into_iter().map(|job| (job.work, job.answer)).unzip();
         let mut refused = vec![None; works.len()];
         let outcome = self.commit_works(&works, &mut refused);
-        // Claims on extents end before the answers, so that whoever was answered sees the space as it is.
+        // Extent claims are released before replying, so that callers see accurate space usage.
         drop(works);
         for (answer, refused) in answers.into_iter().zip(refused) {
             answer.send(match (&outcome, refused) {
@@ -132,7 +132,7 @@ impl Committer {
         let bytes = changes();
         self.unwritten_bytes = self.unwritten_bytes.min(bytes);
         if bytes - self.unwritten_bytes > self.drive.index_bytes / 2 {
-            // Deletes must go on, so a full drive exceeds the limit.
+            // Deletes must continue, so a full drive exceeds the limit.
             self.unwritten_bytes = checkpoint::write(&self.drive).map_or_else(|_| changes(), |()| 0);
         }
     }
@@ -174,7 +174,7 @@ impl Committer {
         Ok(())
     }
 
-    /// Goes on in another segment. If the reserve is all there is, new shards are refused and the rest goes on.
+    /// Switches segments. If only the reserve is left, new shards are refused and other work continues.
     fn switch_segment(
         &mut self,
         works: &[Work],
@@ -208,8 +208,8 @@ impl Committer {
         };
         let (file, epoch) = taken?;
         let next_record = self.tail.next_record;
-        // Flushed before the first batch is written: a segment whose header is of a former use, or torn, then has no
-        // batch of this one, and a batch nobody was told of is never taken for the log's next one.
+        // The header is flushed before the first batch: a segment with a stale or torn header then has no
+        // batch of this epoch, and an unacknowledged batch is never mistaken for the log's next one.
         let begun =
             drive.write_header(&file, epoch, next_record, self.tail.previous).and_then(|_writer| file.sync());
         if let Err((operation, error)) = begun {

@@ -34,8 +34,8 @@ use std::{collections::BTreeSet, fmt::Debug, io, sync::OnceLock};
 /// New shards are refused when this share of the capacity is used: what is left keeps compaction cheap.
 const WATERMARK_PERCENT: u64 = 95;
 const ARCHIVE_PERCENT: u64 = 2;
-/// Whole segments that new shards never take: one for the log, so that deletes go on, and two for what compaction
-/// moves, so that their space can come back.
+/// Whole segments that new shards never use: one for the log, so that deletes still work, and two for data
+/// that compaction moves, so that deleted space can be reclaimed.
 const RESERVED_SEGMENTS: u64 = LOG_RESERVE + 2;
 pub(crate) const LOG_RESERVE: u64 = 1;
 /// Shards of at most this payload travel in the log.

@@ -91,7 +91,7 @@ pub enum StoreError {
     /// Units were asked for that the shard does not have.
     #[error("no such unit: the shard has {units} units")]
     NoSuchUnit { units: u32 },
-    /// Place new shards on another drive; deletes go on.
+    /// Place new shards on another drive; deletes still work.
     #[error("the drive is full")]
     Full,
     /// Waiting does not mend it: the process lacks file descriptors or memory. Nothing was done. Also a read

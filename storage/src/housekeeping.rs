@@ -41,7 +41,7 @@ struct Shared {
     reclaimed_to: AtomicU64,
     /// Whether space was short when it began.
     was_short: AtomicBool,
-    /// One job of housekeeping at a time, whoever asks.
+    /// Serializes housekeeping jobs across all callers.
     working: Mutex<Merges>,
     /// Merges get as much time as the last pass of reclaiming took: until then, by the monotonic clock.
     merges_first: Mutex<Duration>,

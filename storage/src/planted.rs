@@ -30,7 +30,7 @@ pub enum Plant {
     RunNotFlushed,
     /// Pages of runs are used unverified.
     IndexNotVerified,
-    /// A lookup goes on to older runs after a tombstone.
+    /// A lookup continues to older runs after a tombstone.
     TombstoneIgnored,
     /// A merge drops tombstones although older runs exist.
     TombstoneDroppedEarly,

@@ -74,7 +74,7 @@ impl Work {
     }
 }
 
-/// Where the outcome of a job goes; whoever asked may be gone.
+/// The reply channel of a job; the caller may be gone.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) to: oneshot::Sender<Result<(), StoreError>>,

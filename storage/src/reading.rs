@@ -190,7 +190,7 @@ impl Drive {
         Err(StoreError::Overloaded)
     }
 
-    /// What a failed read is to the caller; damage is counted. The drive goes on serving.
+    /// Maps a failed read to the caller's error and counts damage. The drive stays in service.
     fn read_error(&self, shard: ShardId, first: u32, fault: ReadFault) -> StoreError {
         let drive = self.identity.drive;
         let unit = match fault {

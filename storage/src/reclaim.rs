@@ -169,7 +169,7 @@ fn is_in(entry: &Entry, segments: &BTreeSet<SegmentId>) -> bool {
     segments.contains(&entry.segment) || entry.extents.iter().any(|extent| segments.contains(&extent.segment))
 }
 
-/// The entries of those holders that are still in the segments, in the order in which they lie on the drive.
+/// The entries of the holders that are still in the segments, in on-disk order.
 fn entries_in(
     drive: &Drive,
     segments: &BTreeSet<SegmentId>,

@@ -1,6 +1,6 @@
-//! Scrubbing: reading everything again, from the device, before a reader needs it.
+//! Scrubbing: rereads all data from the device before a reader needs it.
 //!
-//! The caller sets the pace and holds the cursor, so that a scrub goes on where it was after a restart.
+//! The caller sets the pace and holds the cursor, so that a scrub resumes after a restart.
 
 use crate::{
     drive::Drive, error::StoreError, format::Entry, listing, open_drive::OpenDrive, reading::ReadFault,
@@ -32,7 +32,7 @@ pub struct CorruptUnit {
 /// What one call of a scrub found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScrubPage {
-    /// Where to go on; `None` if all is done.
+    /// Where to resume; `None` if the scrub is complete.
     pub next: Option<ShardId>,
     pub shards: u64,
     pub units: u64,

@@ -86,7 +86,7 @@ impl Default for DriveOptions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DriveState {
     Ok,
-    /// A write or flush failed: the drive takes no more of them until it is opened again. Reads go on.
+    /// A write or flush failed: the drive refuses both until it is reopened. Reads still work.
     Failed {
         reason: String,
     },
@@ -207,7 +207,7 @@ impl DriveStore {
         for shards in shards.chunks(each) {
             self.0.drive.check()?;
             self.prefetch(shards).await?;
-            // Deletes take no memory from the budget: they go on when it is used up, and are what gives space back.
+            // Deletes bypass the memory budget: they must work when it is exhausted, and they free space.
             waiting.push(self.0.queue.push(Work::Delete(shards.to_vec()), None)?);
         }
         if waiting.is_empty() {
@@ -406,8 +406,8 @@ impl DriveStore {
         scrub::scrub(&self.0, after, limits).await
     }
 
-    /// Its device is gone: nothing more is written where it was, which may be another drive's place by now. Reads go on as far as
-    /// they can.
+    /// Fails a drive whose device is gone: nothing more is written to its path, which may now belong to
+    /// another drive. Reads continue where possible.
     pub fn give_up(&self, why: &'static str) {
         self.0.drive.fail(FileOperation::Open, None, io::Error::other(why));
     }
@@ -447,7 +447,7 @@ fn commit_all(mut committer: Committer, queue: &Queue, work: &Housekeeper) {
         committer.commit(jobs, queue.len());
         committer.limit_changes();
         work.notice();
-        // Whoever was answered may have more: it then shares the next flush instead of waiting for it.
+        // Callers that got a reply may have more work, which then shares the next flush instead of waiting.
         give_way();
     }
 }

@@ -97,7 +97,7 @@ fn serve(shared: &Shared) {
     loop {
         if let Some(run) = state.waiting.pop_front() {
             drop(state);
-            // A panic ends its job alone: whoever waits for it is told by the closed channel.
+            // A panic ends only its own job: the closed channel notifies the caller.
             let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(run));
             state = locked(&shared.state);
         } else if state.closed {

@@ -33,7 +33,7 @@ impl RawFile {
         Ok(Self { file: Arc::new(file), slots })
     }
 
-    /// `depth` writes in flight. The thread that completes a group flushes; the others go on meanwhile.
+    /// Keeps `depth` writes in flight. The thread that completes a group flushes while the others continue.
     pub(crate) fn write(&self, env: &Env, depth: usize, quota: Arc<Quota>) -> Result<Sample> {
         let (file, slots) = (Arc::clone(&self.file), self.slots);
         let (begun, done) = (AtomicU64::new(0), AtomicU64::new(0));

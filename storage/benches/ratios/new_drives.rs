@@ -55,7 +55,7 @@ const DATA_DRIVES: u64 = 4;
 const WRITERS: u64 = 8;
 /// Bytes of one chunk on one drive.
 const SHARD: u64 = 16 << 20;
-/// Longest time that a gateway waits for a drive before it goes on without it.
+/// Longest time that a gateway waits for a drive before continuing without it.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Each writer puts `bytes` of objects, a chunk at a time, a unit on all drives at once.

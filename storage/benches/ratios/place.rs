@@ -96,7 +96,7 @@ impl LoopXfs {
         ensure!(run("id", &["-u".as_ref()])? == "0", "not root");
         run("mkfs.xfs", &["-V".as_ref()])?;
         let (image, mount) = (place.path().join("xfs.img"), place.path().join("xfs"));
-        // Holes would be filled, through the file system below, by whoever writes there first.
+        // In a sparse image, the first write to each hole would allocate in the underlying file system.
         let (mut file, zeros) = (File::create(&image)?, vec![0; 4 << 20]);
         for _ in 0..bytes / zeros.len() as u64 {
             file.write_all(&zeros)?;

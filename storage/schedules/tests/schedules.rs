@@ -1,9 +1,8 @@
-//! The drive store under all kinds of schedules of its threads and its clients'.
+//! Tests the drive store under many schedules of its own and its clients' threads.
 //!
-//! Every lock, every atomic and every call of the disk is a point at which the explorer may go on with another
-//! thread. Clients note what they asked and were answered; what they saw has to be explained by some order of the
-//! operations on each shard (`history`), nothing may be damaged, and what the drive shows at the end is still there
-//! after a power cut and after it was closed (`drive`).
+//! The explorer may switch threads at every lock, atomic and disk call. Clients record their requests and the
+//! responses. Some order of the operations on each shard must explain those responses (`history`), nothing
+//! may be damaged, and the drive's final state must survive a power cut and a close (`drive`).
 //!
 //! The store is compiled a second time for this, with the explorer's locks (`storage/src/sync.rs`).
 

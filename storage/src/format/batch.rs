@@ -1,4 +1,4 @@
-//! Batches: the records that one write and one flush make durable, and how a whole one is told from any other bytes.
+//! Batches: the records that one write and one flush make durable, and how a complete batch is recognized.
 
 use super::{
     BLOCK, RECORD_NUMBER_MAX, SEGMENT_BYTES_MAX,
@@ -129,8 +129,8 @@ pub(crate) enum BatchFault {
     Damaged { header: BatchHeader, offset: u32 },
 }
 
-/// Reads the batch at the front of `bytes`, which may go on behind it. What follows the last record is not looked
-/// at, nor is whether number and `previous` continue the log.
+/// Parses the batch at the start of `bytes`, which may extend past it. Does not check the bytes after the
+/// last record, or whether the number and `previous` continue the log.
 pub(crate) fn parse_batch(bytes: &[u8], epoch: Epoch) -> Result<ParsedBatch, BatchFault> {
     let header = BatchHeader::decode(bytes).ok_or(BatchFault::NoHeader)?;
     if header.epoch != epoch {

@@ -132,8 +132,8 @@ impl RecordHeader {
         Self::LEN as u64 + u64::from(self.body_len)
     }
 
-    /// The body behind this header, if it verifies, and whether the whole record does; a delete does without a body.
-    /// `record` begins with the header and may go on behind the record.
+    /// Returns the body after this header, if it verifies, and whether the whole record verifies. A delete
+    /// needs no body. `record` begins with the header and may extend past the record.
     pub(crate) fn read_record(&self, record: &[u8]) -> (Option<Body>, bool) {
         if self.kind == RecordKind::Delete {
             return (None, true);
@@ -188,7 +188,7 @@ impl Extent {
         })
     }
 
-    /// Whether it lies behind the header of a segment, on whole blocks.
+    /// Whether the extent is block-aligned and within a segment, after its header.
     fn is_placed(&self) -> bool {
         let end = self.offset.checked_add(self.len);
         self.len > 0

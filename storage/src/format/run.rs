@@ -76,7 +76,7 @@ fn mix(number: u64) -> u64 {
     number ^ (number >> 31)
 }
 
-/// Ends the piece that begins at `from` in `bytes`, and will lie at `offset` of its run.
+/// Ends the piece that begins at `from` in `bytes` and will be stored at `offset` of its run.
 pub(crate) fn seal_piece(bytes: &mut Vec<u8>, from: usize, salt: u64, offset: u64) {
     let crc = crc64nvme(bytes.get(from..).unwrap_or_default()) ^ salt ^ offset;
     bytes.extend(crc.to_le_bytes());
@@ -218,7 +218,7 @@ impl Section {
         directory.extend(self.summary_len.to_le_bytes());
     }
 
-    /// The sections of a directory that lies at `end`.
+    /// Parses the sections of a directory stored at `end`.
     pub(crate) fn take_all(directory: &[u8], end: u64) -> Option<Vec<Self>> {
         let mut fields = Fields(directory);
         let (mut sections, mut offset) = (Vec::<Self>::with_capacity(directory.len() / SECTION_LEN), 0);
@@ -292,7 +292,7 @@ impl Summary {
         self.fences.partition_point(|fence| fence.first_chunk() <= Some(&key.0)).saturating_sub(1)
     }
 
-    /// Where a page lies in the section; `None` after the last.
+    /// The byte range of a page in the section; `None` after the last page.
     pub(crate) fn page(&self, number: usize) -> Option<Range<u32>> {
         let start = number.checked_sub(1).and_then(|before| self.fences.get(before)).map_or(0, end_of);
         Some(start..end_of(self.fences.get(number)?))

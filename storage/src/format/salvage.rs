@@ -24,9 +24,9 @@ pub(crate) struct SalvagedRecord {
     pub(crate) sound: bool,
 }
 
-/// The records of `epoch` whose headers verify, in the order they were written. `bytes` begins with a batch, whose
-/// header may be damaged, and may go on behind it. Only the batch's header tells the number of the first record; the
-/// numbers ascend from there, with gaps that are not known where records are missing.
+/// The records of `epoch` whose headers verify, in write order. `bytes` begins with a batch, whose header may
+/// be damaged, and may extend past it. Only the batch header holds the first record's number; numbers ascend
+/// from there, with gaps of unknown size where records are missing.
 pub(crate) fn salvage_batch(bytes: &[u8], epoch: Epoch) -> Vec<SalvagedRecord> {
     let mut rest = Fields(bytes);
     let mut salvaged = Vec::new();

@@ -1,8 +1,8 @@
-//! Reading the log from a position on: what is whole is applied, a torn tail ends it, damage in the middle is
-//! reported.
+//! Replays the log from a position: complete batches are applied, a torn tail ends the replay, and damage in
+//! the middle is reported.
 //!
-//! The log is one chain of batches over segments. At a place where no batch continues the chain, either the log ends
-//! (nothing later follows), or it went on in another segment, or bytes are damaged (something later follows).
+//! The log is one chain of batches across segments. Where no batch continues the chain, the log has ended
+//! (nothing later follows), continues in another segment, or is damaged (something later follows).
 
 use super::{segments::Found, window::Window};
 use crate::{
@@ -116,7 +116,7 @@ impl Replay<'_> {
                     self.replayed.position.next_record = header.first_record;
                     self.replayed.position.previous = header.previous;
                     if parse_batch(window.at(offset, header.len.into()), header.epoch).is_err() {
-                        // Damaged as well: go on behind it, or to what is later still.
+                        // This batch is damaged too: continue after it, or at a later one.
                         self.step_over(window, header);
                     }
                 }
@@ -223,7 +223,7 @@ impl Replay<'_> {
         }
     }
 
-    /// Goes on in the next segment; what is missing between is damage.
+    /// Continues in the next segment; a gap before it counts as damage.
     fn enter(&mut self, next: &Found, current: Option<&mut Window<'_>>) {
         let position = self.replayed.position;
         let seamless = next.first_record == position.next_record && next.previous == position.previous;

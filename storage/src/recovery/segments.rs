@@ -176,8 +176,8 @@ pub(super) fn settle(
     tables.next_segment = tables.next_segment.max(SegmentId(highest + 1));
     let mut whole = BTreeMap::new();
     for found in found {
-        // What a sound header says is later than the checkpoint; so is a batch that the log went on with. A batch in
-        // front of which the header is lost may be of any former use.
+        // A valid header is newer than the checkpoint, and so is a batch that continued the log. Any other
+        // batch whose segment header is lost may be from any earlier epoch.
         let read = replayed.applied.get(&found.file.id).map(|(epoch, _)| *epoch);
         let row = rows.get(&found.file.id).copied();
         let epoch = match (found.known, read, row) {
@@ -345,8 +345,7 @@ fn drop_lost(tables: &mut Tables, report: &mut RecoveryReport) {
     report.lost.retain(|shard| tables.get(*shard).is_some_and(|entry| entry.damaged));
 }
 
-/// The tail of the log goes on where it ended; extents go on in the segment that was used last, if it is known to be
-/// without holes.
+/// The log resumes where it ended; extents resume in the last used segment, if it is known to have no holes.
 fn choose_open(
     tables: &mut Tables,
     rows: &BTreeMap<SegmentId, &SegmentRow>,

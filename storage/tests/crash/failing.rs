@@ -1,5 +1,5 @@
-//! Calls that fail: nothing is acknowledged after a failed write or flush, reads go on, and the drive that is opened
-//! again holds all that was acknowledged before.
+//! Failing calls: nothing is acknowledged after a failed write or flush, reads still work, and the reopened
+//! drive holds everything that was acknowledged before.
 
 use super::{
     Counts, Failure, Limits, Run,

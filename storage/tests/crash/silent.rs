@@ -1,5 +1,5 @@
-//! Devices that lie: bits flip, writes are lost or land elsewhere, reads are stale. What a drive returns is right or
-//! an error; what it no longer has it says; and it serves the rest.
+//! Silent device faults: flipped bits, lost or misdirected writes, stale reads. A drive returns correct data
+//! or an error, reports what it has lost, and serves the rest.
 
 use super::{
     Counts, Failure, Limits, Run,
@@ -106,7 +106,7 @@ pub(crate) fn silent_faults(limits: &Limits) -> Result<Counts, Failure> {
 /// Shards that one lost or misdirected write may harm: those of a batch, which compaction fills with several, and of
 /// what it hit.
 const HARMED_MAX: usize = 6;
-/// Operations between a lie and the power cut that follows it.
+/// Operations between a silent fault and the power cut after it.
 const ACKS_SINCE: usize = 2;
 
 /// `false` if there are no more such calls.
@@ -125,7 +125,7 @@ fn lie(fault: &Fault, contents: &Contents, counts: &mut Counts) -> Result<bool, 
     let is_write = fault.on.operation == Operation::Write;
     let harmed_max = if is_write { HARMED_MAX } else { 0 };
     judge(&examined, &outcome.model, harmed_max).map_err(fail)?;
-    // A power cut takes nothing away that was acknowledged, lies or not: at the end, and where the log has to be read.
+    // Despite the fault, a power cut loses nothing acknowledged: at the end, or where the log is replayed.
     let end = history.events.len();
     for end in [end, soon_after(&history, mark)] {
         let cut = SimDisk::with_image(history.crash(end, Survivors::All));
@@ -138,7 +138,7 @@ fn lie(fault: &Fault, contents: &Contents, counts: &mut Counts) -> Result<bool, 
     Ok(true)
 }
 
-/// Where in a history some operations have been acknowledged since a mark, so that the log goes on behind what they met.
+/// The history position a few acknowledged operations after a mark, so that the log extends past the fault.
 fn soon_after(history: &History, mark: usize) -> usize {
     let is_ack = |event: &Event| matches!(event, Event::Note(raw) if matches!(Note::decode(*raw).0, Note::PutAcked | Note::DeleteAcked));
     let acks = (mark..).zip(&history.events[mark..]).filter(|(_, event)| is_ack(event));

@@ -16,7 +16,7 @@ async fn a_rewritten_copy_is_not_deleted_in_place_of_the_old_one() {
     let copies: Vec<_> = seen.iter().map(|(stat, copy)| (stat.meta.id, *copy)).collect();
     assert_eq!(copies.iter().map(|(id, _)| *id).collect::<Vec<_>>(), [kept, gone]);
     assert_eq!(store.lacking(&[kept, gone, shard_id(3)]).await.unwrap(), [shard_id(3)]);
-    // The first was made anew after it was looked at.
+    // The first shard is rewritten after it was inspected.
     put(&store, kept, &units(3, &[7000])).await.unwrap();
     assert_eq!(store.delete_copies(copies.clone()).await.unwrap(), 1);
     assert_eq!(store.lacking(&[kept, gone]).await.unwrap(), [gone]);

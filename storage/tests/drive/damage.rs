@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 struct Contents {
     now: BTreeMap<u8, Units>,
     before: Vec<(u8, Units)>,
-    /// What was put last, of which a damaged record cannot be told from one that was never finished.
+    /// The last shard put: damage to its record looks like an unfinished write.
     last: Option<u8>,
 }
 

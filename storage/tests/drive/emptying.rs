@@ -53,7 +53,7 @@ async fn a_full_drive_that_is_emptied_takes_as_much_again() {
     for round in 0..4 {
         let stored = fill(&store, &shapes).await;
         let first = *first.get_or_insert(stored);
-        // The log goes on in the segment that it is in, though all before is dead: so much may be missing.
+        // The log stays in its current segment, though its records are dead: that much may be missing.
         assert!(stored + SHARDS_OF_A_SEGMENT >= first, "round {round}: {stored} of {first}");
         for from in (0..stored).step_by(10) {
             store.delete((from..stored.min(from + 10)).map(id).collect()).await.unwrap();

@@ -72,7 +72,7 @@ async fn damage_in_the_middle_of_the_log_is_named_and_costs_its_own_shard_only()
         assert_eq!(store.damaged(), report.lost);
         assert_eq!(report.replayed_records, if named || whole { 10 } else { 9 }, "byte {at}");
 
-        // The drive goes on, and the shard can be replaced.
+        // The drive still works, and the shard can be replaced.
         if at % 2 == 0 {
             store.delete(vec![shard_id(5)]).await.unwrap();
             assert!(matches!(get(&store, shard_id(5)).await, Err(StoreError::NotFound)));

@@ -136,7 +136,7 @@ async fn damage_in_the_last_batch_is_reported_as_a_torn_tail() {
     };
     assert_eq!(report(store.recovery()), expected);
     assert_eq!(store.stat(shard_id(2)).await.unwrap(), None);
-    // The log goes on over it.
+    // The log overwrites the torn tail.
     put(&store, shard_id(3), &[unit(3, 1000)]).await.unwrap();
     drop(store);
     let store = killed.open_after_drop().await;

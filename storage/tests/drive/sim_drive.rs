@@ -35,7 +35,7 @@ impl SimDrive {
         Self::formatted(SimDisk::new(), segment_bytes)
     }
 
-    /// Nothing happens on it unasked.
+    /// Housekeeping runs only on request.
     pub(crate) fn on(disk: SimDisk) -> Self {
         let options = DriveOptions {
             capacity: Some(1 << 30),

@@ -122,7 +122,7 @@ async fn a_full_drive_takes_deletes_and_then_shards_again_round_after_round() {
     assert!(usage.free > 48 * SEGMENT * 3 / 4, "{usage:?}");
 }
 
-/// Most shards take half a segment, so that many lie in two.
+/// Most shards take half a segment, so many span two.
 #[tokio::test]
 async fn compaction_of_a_full_drive_ends_with_its_space_returned() {
     const SEGMENT: u64 = 1 << 20;

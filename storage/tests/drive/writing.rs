@@ -407,7 +407,7 @@ async fn small_shards_wait_in_bounded_memory_while_the_drive_stands_still() {
     for number in 0..=255 {
         let mut writer = store.put(meta(shard_id(number))).await.unwrap();
         writer.append(unit.clone()).await.unwrap();
-        // A task that is polled this often would be told to wait by its runtime.
+        // The runtime would force a task that is polled this often to yield.
         let mut commit = Box::pin(tokio::task::unconstrained(writer.commit()));
         assert!(commit.as_mut().now_or_never().is_none());
         commits.push(commit);

@@ -1,7 +1,7 @@
-//! Where the fields of a drive's files are, by `docs/formats/drive.md`, and how checksums are made right again after
-//! some were changed.
+//! Locates the fields of a drive's files, following `docs/formats/drive.md`, and recomputes checksums after
+//! fields were changed.
 //!
-//! Follows the lengths that the bytes claim as far as they lie inside, and never fails.
+//! Follows the encoded lengths as far as they are in bounds, and never fails.
 
 use super::bytes::{crc64, number, seal, set, size};
 use std::ops::Range;

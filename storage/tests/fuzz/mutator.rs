@@ -1,5 +1,5 @@
-//! Changes files of a drive where it matters: fields, entries, whole batches; then makes the checksums right, so that
-//! what lies behind them is reached.
+//! Mutates the significant parts of a drive's files (fields, entries, whole batches), then fixes the
+//! checksums to reach the code behind them.
 
 use super::{
     bytes::{Dice, number, set},

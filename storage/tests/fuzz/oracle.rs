@@ -149,7 +149,7 @@ fn judge_space(shown: &Shown) -> Result<(), String> {
     if shards != shown.ids.len() as u64 {
         return Err(format!("{} shards are listed and {shards} counted", shown.ids.len()));
     }
-    // A checkpoint that lies about what was written has accounts that lie; nothing is promised but that they count.
+    // A checkpoint with false written sizes gives false space accounting; only the shard count is checked.
     if shown.segments.iter().any(|segment| segment.live + 4096 > segment.written.max(4096)) {
         return Ok(());
     }
@@ -204,7 +204,7 @@ pub(crate) fn judge_prefix(shown: &Shown, files: &Files) -> Result<(), String> {
     }
     let witnesses = witness::all(files);
     for (id, record) in last {
-        // Another record of it lies elsewhere, and may be a later one.
+        // The shard has another record elsewhere, which may be newer.
         if witnesses.get(&id).map(Vec::len) != counts.get(&id).copied() {
             continue;
         }

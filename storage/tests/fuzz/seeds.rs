@@ -95,7 +95,7 @@ async fn written() -> Files {
     put(&store, 18, &[41]).await;
     put(&store, 20, &[9000]).await;
     store.delete(vec![shard_id(17), shard_id(2)]).await.unwrap();
-    // Before it is closed, so that the log goes on behind the newest checkpoint.
+    // Copied before the close, so that the log extends past the newest checkpoint.
     let files = files_of(&sim.image());
     store.close().await;
     files
@@ -110,7 +110,7 @@ fn content(shown: &Shown) -> Vec<(ShardId, Vec<Vec<u8>>)> {
     shown.ids.iter().map(|id| (*id, bytes(id))).collect()
 }
 
-/// With `ASHLAR_FUZZ_SEEDS=write` the files are made anew instead; then the names in `drive.rs` may need a change.
+/// `ASHLAR_FUZZ_SEEDS=write` regenerates the files instead; the names in `drive.rs` may then need updating.
 #[tokio::test]
 async fn the_seeds_are_what_the_store_writes() {
     let files = written().await;

@@ -132,7 +132,7 @@ fn holds(payload: &[u8], units: &[UnitRow]) -> bool {
     }) && rest.is_empty()
 }
 
-/// Every record that lies anywhere in the log, of whatever use, in a batch or not.
+/// Every record anywhere in the log, of any epoch, in a batch or not.
 pub(crate) fn all(files: &Files) -> BTreeMap<ShardId, Vec<Witness>> {
     let mut found: BTreeMap<ShardId, Vec<Witness>> = BTreeMap::new();
     for name in log_names(files) {

@@ -176,8 +176,9 @@ impl Drop for Volume {
     }
 }
 
-/// Writes every block of the device anew, after `mkfs`, which leaves its journal as unwritten extents of the file. An fsync that runs
-/// while ext4 is shut down can report success for a write into such an extent and lose it: the device would lie about its flushes.
+/// Rewrites every block of the device after `mkfs`, which leaves its journal as unwritten extents of the
+/// file. An fsync during an ext4 shutdown can report success for a write into such an extent and lose it: the
+/// device would lie about its flushes.
 fn write_in_full(image: &Path) -> io::Result<()> {
     let device = File::options().read(true).write(true).open(image)?;
     let mut bytes = vec![0; 1 << 20];

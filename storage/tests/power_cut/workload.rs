@@ -34,7 +34,7 @@ const READS: usize = 4;
 pub(crate) struct Workload {
     pub(crate) store: DriveStore,
     pub(crate) ledger: Arc<Ledger>,
-    /// Acknowledged operations, over all cycles, after which `reached` is told.
+    /// Acknowledged operations, over all cycles, after which `reached` is notified.
     pub(crate) goal: u64,
     pub(crate) reached: Notify,
     /// Set at the last moment with power. Later answers promise nothing: a real cut ends the process, while ext4 and XFS

@@ -1,5 +1,5 @@
-//! A disk in memory before each of whose calls another thread may go on. Some calls are slow: others can do a lot
-//! meanwhile, such as using a segment again that is being read.
+//! An in-memory disk that allows a thread switch before each call. Some calls are slow, so other threads can
+//! do a lot meanwhile, such as reusing a segment that is being read.
 
 use ashlar_runtime::{Disk, DiskFile, DiskUsage, OpenMode, SimDisk};
 use shuttle::{
@@ -20,7 +20,7 @@ pub(crate) struct SwitchingDisk {
     point: Point,
 }
 
-/// Touching it lets the explorer choose who goes on. Not a yield: that would tell it to prefer others.
+/// A point where the explorer may switch threads. Not a yield, which would make it prefer other threads.
 #[derive(Clone, Debug)]
 struct Point(Arc<AtomicBool>);
 

@@ -47,7 +47,7 @@ fn record() -> RecordHeader {
     }
 }
 
-/// The structure of `len` bytes that begins with `fields`, goes on with zeros, and ends with its CRC.
+/// A structure of `len` bytes: `fields`, then zeros, then its CRC.
 fn sealed(fields: &str, len: usize) -> Vec<u8> {
     let mut bytes = hex(fields);
     bytes.resize(len, 0);
