@@ -8,7 +8,7 @@ pub const NOT_OWNER: ObjectError = ObjectError::Unavailable("no metadata group s
 pub(crate) const WRONG_ANSWER: ObjectError =
     ObjectError::Internal("metadata returned an answer of the wrong type");
 
-/// What the S3 front end is told of a refused command.
+/// The error that the S3 front end receives for a refused command.
 pub fn object_error(refusal: Refusal) -> ObjectError {
     match refusal {
         // An earlier sending of the same command may have been applied before its outcome was forgotten.

@@ -4,7 +4,7 @@ use ashlar_runtime::sync::{Mutex, lock};
 use ashlar_types::{ChunkId, SlotIndex};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Slots remembered; beyond, those told longest ago are told again.
+/// Reported slots to remember. At the limit, expired entries are dropped, or all if none has expired.
 const REMEMBERED_MAX: usize = 4096;
 
 pub(crate) struct Reporter {
@@ -72,7 +72,7 @@ mod tests {
         let reporter = Reporter::new(3, Duration::from_secs(600));
         let at = Duration::from_millis(1500);
         assert_eq!((0..10).filter(|index| reporter.admit(slot(*index), at)).count(), 3);
-        // What was dropped is not remembered as told.
+        // A dropped report is not recorded as sent.
         assert!(reporter.admit(slot(9), Duration::from_secs(2)));
     }
 

@@ -52,8 +52,8 @@ pub struct Settings {
     /// waiting behind a long one.
     pub coding_threads: usize,
     pub tag_hashing: TagHashing,
-    /// Shortest time that a slot may lag behind the others before a write goes on without it. Default 1 s: longer
-    /// than the stalls of a healthy drive (collection, flush storms), short enough for clients' timeouts.
+    /// Minimum time that a slot may lag behind the others before a write continues without it. Default 1 s:
+    /// above a healthy drive's stalls (garbage collection, flush storms), below client timeouts.
     pub straggler_min: Duration,
     /// A straggler also gets this many times the median of the others. Default 20: when everything is slow, nobody is
     /// a straggler.
@@ -64,7 +64,7 @@ pub struct Settings {
     /// Longest wait for one call to metadata, or for any progress of the drives of a write or read. Default 30 s, like
     /// the time without progress after which a client's connection is closed.
     pub request_deadline: Duration,
-    /// How long a slot left behind by a short commit may go on. Default 60 s: then repair is cheaper than waiting.
+    /// How long to wait for a slot left behind by a short commit. Default 60 s: then repair is cheaper.
     pub late_deadline: Duration,
     /// How long a failed write tries to delete its own shards before it leaves them to the garbage rows. Default 30 s.
     pub cleanup_deadline: Duration,

@@ -25,7 +25,7 @@ pub enum ShardError {
     /// No room at this moment: ask again in turn. The drive is sound, so its slot is not given to another.
     #[error("the drive is busy")]
     Busy,
-    /// The drive takes no new shards: another one may. Reads and deletes go on.
+    /// The drive accepts no new shards; another drive may. Reads and deletes still work.
     #[error("the drive is full")]
     Full,
     /// A unit fails its checksum: its bytes are not returned.

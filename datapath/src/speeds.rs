@@ -126,8 +126,8 @@ impl Speeds {
         is_early
     }
 
-    /// A write went on without the drive. That is evidence enough: until it is avoided, each write that uses it holds its
-    /// rows for a second. Two fast answers undo it.
+    /// Marks a drive as slow because a write continued without it. Once is enough: until the drive is
+    /// avoided, each write to it holds its rows for a second. Two fast responses clear the mark.
     pub(crate) fn left_behind(&self, drive: DriveId, now: Duration) {
         let mut known = self.known();
         let slow = (known.all.0.unwrap_or_default() * SLOW).max(SLOW_MIN.as_secs_f64()) * 2.0;

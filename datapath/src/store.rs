@@ -141,7 +141,7 @@ impl ObjectStore {
         }))
     }
 
-    /// How background work gives way to clients; `others_share`: the smallest that another node has told.
+    /// Sets how background work yields to clients. `others_share`: the smallest share another node reported.
     pub fn set_background(&self, background: Background, others_share: u32) {
         self.0.throttle.set(background, others_share);
     }

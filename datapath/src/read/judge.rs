@@ -1,11 +1,11 @@
-//! What a read does next about one stripe.
+//! Decides the next step of a read for one stripe.
 //!
-//! Pure. Rules, of those in `docs/architecture.md`:
-//!  - a healthy stripe asks the slots that are wanted, and no more than those;
-//!  - if that is k units anyway, parity on this node replaces data on other nodes: decoding is cheaper than the network;
-//!  - a slot that is missing, damaged, away or overdue is stood in for: as many further slots are asked as reconstruction needs, the
-//!    good ones first, suspect ones when nothing else is left;
-//!  - units that do not fit together are told by leaving some out, for which all slots are asked.
+//! Pure. Implements these rules of `docs/architecture.md`:
+//!  - a healthy stripe reads only the requested slots;
+//!  - if that is k units anyway, local parity replaces remote data: decoding is cheaper than the network;
+//!  - a missing, damaged, unreachable or overdue slot is replaced by as many other slots as reconstruction
+//!    needs: good ones first, suspect ones as a last resort;
+//!  - inconsistent units are identified by reading all slots and leaving some out.
 
 use super::rebuild::{Tries, union};
 use ashlar_erasure::SlotSet;

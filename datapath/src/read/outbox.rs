@@ -15,7 +15,7 @@ use std::{
 };
 use tokio::sync::Notify;
 
-/// How far a read has come, with all that it needs to go on from there.
+/// The progress of a read, with the state needed to resume it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Position {
     /// Bytes since the beginning of the read.

@@ -13,7 +13,7 @@ pub(crate) struct ReadPlan {
     pub(crate) range: ByteRange,
     /// CRC-64/NVME of the whole, if the whole is read.
     pub(crate) whole_crc64: Option<u64>,
-    /// A client waits for the read, so that background work gives way to it.
+    /// A client waits for the read, so background work yields to it.
     pub(crate) has_client: bool,
 }
 
@@ -41,7 +41,7 @@ impl ReadPlan {
         range: ByteRange,
     ) -> Result<Self, ObjectError> {
         let Some(origin) = origin else { return Self::of(bucket, info, content, range, info.size) };
-        // An empty range may lie anywhere. Any other that the content does not cover is refused.
+        // An empty range may start anywhere. Any other range outside the content is refused.
         let start = if range.is_empty() { 0 } else { range.start.wrapping_sub(origin) };
         Self::of_stored(bucket, info, content, ByteRange { start, end: start.saturating_add(range.len()) })
     }

@@ -1,7 +1,7 @@
-//! Lacking units of one stripe from those there are, verified. Pure; for a worker.
+//! Rebuilds and verifies the missing units of one stripe from the available ones. Pure; runs on a worker.
 //!
-//! Every unit that goes in has passed its own CRC. What comes out must pass the CRC that a parity unit carries for it.
-//! Units that do not fit together (a write of another blob, a bug) are told by leaving out one, then two of them.
+//! Every input unit has passed its own CRC. Each output must match the CRC that a parity unit carries for it.
+//! Inconsistent units (a write of another blob, a bug) are identified by leaving out one unit, then two.
 
 use crate::shard_io::Unit;
 use ashlar_erasure::{Codec, Geometry, SlotSet};
@@ -235,10 +235,10 @@ mod tests {
             let mut bytes = units[slot].bytes.to_vec();
             bytes[at] ^= 1 << random.below(8);
             let flipped = Unit { bytes: bytes.into(), sum: units[slot].sum.clone() };
-            // Wherever the unit was damaged, it is told from its own checksum.
+            // The unit's own checksum detects damage at any position.
             assert!(!is_intact(&flipped), "slot {slot}, byte {at}");
             found += 1;
-            // Damaged after that, it spoils what is rebuilt from it, which is told from the checksums in the parity units.
+            // Later damage corrupts the rebuilt unit, which the checksums in the parity units detect.
             let lacking = (0..K).find(|lacking| usize::from(*lacking) != slot).unwrap();
             let mut given: Vec<Option<Unit>> = units.iter().cloned().map(Some).collect();
             given[usize::from(lacking)] = None;

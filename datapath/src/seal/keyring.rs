@@ -138,7 +138,7 @@ impl Keyring {
         self.lacks_a_key.load(Ordering::Relaxed)
     }
 
-    /// By which these keys are known without being told. `None`: there are none.
+    /// A fingerprint that identifies these keys without revealing them. `None`: there are no keys.
     pub fn mark(&self) -> Option<String> {
         let marks: Vec<u8> = self.marks().flatten().collect();
         let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, b"ashlar keys"), &marks);

@@ -1,8 +1,8 @@
-//! Cleaning up after a write that was not committed.
+//! Cleanup after a write that was not committed.
 //!
-//! Its streams are ended first, so that no drive makes a shard durable after it was told to delete it. Shards that a
-//! drive does not delete in time are left to a garbage row; if metadata does not take that either, they are orphans
-//! of an epoch that will pass.
+//! The write's streams are ended first, so that no drive makes a shard durable after the request to delete
+//! it. Shards that a drive does not delete in time are recorded in a garbage row; if metadata does not accept
+//! that either, they are orphans of an epoch that will expire.
 
 use super::slot_stream::SlotStream;
 use crate::{shard_io::ShardError, store::Core};

@@ -218,7 +218,7 @@ impl BlobWriter {
         self.settled = true;
     }
 
-    /// The blob is committed: late slots may finish and are then told to metadata.
+    /// The blob is committed: late slots may finish and are then recorded in metadata.
     pub(crate) fn keep(mut self) {
         self.settled = true;
         if !self.id.is_archive() {

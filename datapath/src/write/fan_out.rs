@@ -40,7 +40,7 @@ const MAP_PAUSE: Duration = Duration::from_millis(100);
 /// Drives tried for one slot, so that a sick cluster does not keep a request busy.
 const HANDOFFS_MAX: u32 = 4;
 
-/// A slot that goes on after its chunk was settled without it.
+/// A slot that is still being written after its chunk was settled without it.
 pub(crate) struct LateSlot {
     pub(crate) shard: ShardId,
     pub(crate) stream: SlotStream,
@@ -316,8 +316,8 @@ impl FanOut {
         }
     }
 
-    /// Has all slots flushed and waits as long as the quorum's rules say. On success the chunk with the slots that are
-    /// durable, and those that go on. `None`: a short put failed. Afterwards only `touched` may be asked.
+    /// Flushes all slots and waits as the quorum rules require. Returns the chunk with its durable slots, and
+    /// the slots still being written. `None`: a short put failed. Afterwards only `touched` may be called.
     pub(crate) async fn finish(
         &mut self,
         refused: &mut Refused,

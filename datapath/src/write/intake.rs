@@ -85,7 +85,7 @@ impl Intake {
         Ok(filled)
     }
 
-    /// The same from `filled` on, which counts the bytes. Cancel-safe: a further call goes on.
+    /// Like `fill`, starting at offset `filled` and advancing it. Cancel-safe: the next call resumes.
     pub(crate) async fn fill_on(&mut self, out: &mut [u8], filled: &mut usize) -> Result<(), ObjectError> {
         *filled += take(&mut self.front, &mut out[*filled..]);
         while *filled < out.len() {

@@ -1,8 +1,8 @@
-//! Slots that a committed write lacks, completed by the gateway that wrote it.
+//! Missing slots of a committed write, completed by the gateway that wrote it.
 //!
-//! A slot that was left behind may still finish from its buffers: its drive was asked to flush and only took long. Where it
-//! does not, the shard is made again from the others (`rebuild`). Then metadata is told, and the repair row of the commit goes
-//! away. What is not done here, because the gateway dies or no drive takes the shard, stays with its repair row.
+//! A slot that was left behind may still finish from its buffers: its drive was asked to flush and was only
+//! slow. Otherwise the shard is rebuilt from the others (`rebuild`). Metadata is then updated, which removes
+//! the commit's repair row. If the gateway dies or no drive accepts the shard, the repair row remains.
 
 use super::{
     fan_out::LateSlot,
@@ -59,7 +59,7 @@ fn shard(slot: MissingSlot) -> ShardId {
     ShardId { chunk: slot.chunk, slot: slot.slot }
 }
 
-/// Waits for a slot that goes on by itself; its shard, if nothing is left to do for it.
+/// Waits for a slot that is still being written. Returns its shard if it needs no further work.
 async fn finish(
     core: &Arc<Core>,
     target: &Target,

@@ -1,11 +1,11 @@
-//! When a write goes on: with all slots, or without those that lag or failed.
+//! Decides when a write continues: with all slots, or without those that lag or failed.
 //!
-//! Pure. The same judgement serves each row (has every slot room for its unit?) and the end of a chunk (has every
-//! slot flushed?). Rules, of those in `docs/architecture.md`:
-//!  - all slots are waited for, unless they failed;
-//!  - a slot is left behind only when a quorum is there without it, and it has taken longer than `min` and than
-//!    `factor` times the median of those that are done;
-//!  - with fewer than a quorum alive nothing is acknowledged.
+//! Pure. The same decision applies to each row (does every slot have room for its unit?) and to the end of a
+//! chunk (has every slot flushed?). Implements these rules of `docs/architecture.md`:
+//!  - the write waits for all slots that have not failed;
+//!  - a slot is left behind only if the others form a quorum, and it has taken longer than both `min` and
+//!    `factor` times the median of the finished slots;
+//!  - nothing is acknowledged with fewer than a quorum alive.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! One shard of a committed chunk, written anew: made from the others, or moved from where it stands.
+//! Rewrites one shard of a committed chunk: rebuilt from the others, or moved from its current drive.
 
 use super::target::Target;
 use crate::{

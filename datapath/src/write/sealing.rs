@@ -1,4 +1,4 @@
-//! Writing encrypted: the body is digested as the client sent it, and goes on encrypted.
+//! Encrypted writes: the body is digested as the client sent it, then encrypted.
 
 use super::{Body, Digester, Digests, Expected, Intake, Target, intake::Frames, segments::Segments, write};
 use crate::{

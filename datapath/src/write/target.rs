@@ -5,7 +5,7 @@ use ashlar_types::{BucketId, DriveId, GroupId, MissingSlot, ObjectKey, ProfileId
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Writer {
-    /// Background work gives way by the latency of these writes, and not by its own.
+    /// Background work is throttled by the latency of these writes, not by its own.
     Client,
     Job,
     /// The metadata archive, which may use the reserve of full drives.

@@ -17,7 +17,7 @@ pub enum Condition {
     /// No room for a moment.
     Busy,
     Full,
-    /// A write failed: the drive takes no more of them. Reads may go on.
+    /// A write failed: the drive accepts no more writes. Reads may still work.
     Failed,
     /// Pulled, or not mounted.
     Absent,

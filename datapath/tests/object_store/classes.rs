@@ -1,4 +1,4 @@
-//! Storage classes: shards lie as the profile of their class says, and archived bytes are read from a restored copy alone.
+//! Storage classes: shards follow their class's profile; archived data is read only from a restored copy.
 
 use crate::{
     multipart::put_in_parts,

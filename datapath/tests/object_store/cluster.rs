@@ -40,7 +40,7 @@ pub struct Faults {
     pub fails_delete: bool,
     /// The append of this unit of a shard waits until the fault is lifted.
     pub holds_unit: Option<usize>,
-    /// Units of a shard that stay in the writer's memory until more come, or it is told to rest.
+    /// Units of a shard that stay in the writer's memory until more arrive or `rest` is called.
     pub gathers: usize,
     /// The calls wait until the fault is lifted.
     pub holds_commit: bool,
@@ -386,7 +386,7 @@ impl ShardSink for Sink {
         Ok(())
     }
 
-    /// A drive that was asked goes on, whether or not anybody waits.
+    /// The drive completes a commit even if the caller stops waiting.
     async fn commit(self: Box<Self>) -> Result<(), ShardError> {
         let (done, result) = oneshot::channel();
         let commit = async move {

@@ -1,4 +1,4 @@
-//! What nothing names any more goes away, and nothing else does.
+//! Garbage collection deletes unreferenced data and nothing else.
 
 use crate::world::{Choice, GROUP, World, collect as collect_body, ms, profile, settle, world};
 use ashlar_catalog::command::{Command, PartitionCommand};
@@ -123,7 +123,7 @@ async fn what_is_being_read_stays_however_long_that_takes() {
     assert_eq!((collect(&world).await, world.drives.shards()), (1, vec![]));
 }
 
-/// Both clocks go on.
+/// Advances both clocks.
 async fn pass(world: &World, time: Duration) {
     settle().await;
     world.metadata.pass(time);

@@ -60,7 +60,7 @@ impl Metadata {
         }
     }
 
-    /// The group clock goes on; the group learns of it with the next entry, which this makes.
+    /// Advances the group clock and applies an entry, so that the group sees the new time.
     pub fn pass(&self, time: Duration) {
         let mut clock = self.clock.lock().unwrap();
         *clock += u64::try_from(time.as_millis()).unwrap();

@@ -1,4 +1,4 @@
-//! Shards that are gone are made again from the others.
+//! Missing shards are rebuilt from the others.
 
 use crate::{
     cluster::StoredShard,
