@@ -460,7 +460,7 @@ impl Faults {
     /// Starts what ended by itself and replaces what will not work again.
     pub fn mend(&mut self, cluster: &mut Cluster) {
         let now = cluster.millis();
-        // Whoever looks seldom need not hit a round number.
+        // Compare intervals: an infrequent caller may never hit an exact multiple.
         if self.looked == Some(now / MEND_MS) {
             return;
         }
@@ -500,7 +500,7 @@ impl Faults {
         }
     }
 
-    /// Of replicas, seen while the run went on.
+    /// Replica violations observed during the run.
     pub fn violations(&self) -> Vec<String> {
         self.violations.clone()
     }

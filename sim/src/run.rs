@@ -128,7 +128,7 @@ fn steps(
         }
     }
     faults.heal(cluster);
-    // Clients go on for a while, so that what was broken is used again.
+    // Clients continue for a while, to exercise what was broken.
     cluster.run_for(Duration::from_secs(15))?;
     workload.set_open(false);
     cluster.trace().event(format_args!("clients have ended"));

@@ -19,7 +19,7 @@ pub struct Settings {
     pub clients_per_host: usize,
     /// Few enough for an exact search over one key's history.
     pub calls_per_key: u64,
-    /// Raft entries between two snapshots: small, so that whoever is away for long needs one.
+    /// Raft entries between two snapshots: few, so that a replica needs a snapshot after a long absence.
     pub snapshot_entries: u64,
     /// Of the log.
     pub segment_bytes: u64,

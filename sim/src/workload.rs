@@ -74,7 +74,7 @@ pub(crate) struct Counts {
     pub(crate) completing: Mutex<BTreeMap<u64, (usize, GroupId)>>,
     pub(crate) expired: AtomicU64,
     pub(crate) retried: AtomicU64,
-    /// Writes that have to be made again, because their slots moved.
+    /// Writes that must be retried because their slots moved.
     pub(crate) too_few: AtomicU64,
     /// Conditional Completes that were refused because the key had changed since the upload began.
     pub(crate) conflicts: AtomicU64,
@@ -235,7 +235,7 @@ impl Workload {
         tasks
     }
 
-    /// Counts every bucket anew; what does not agree is odd.
+    /// Recounts every bucket and records each mismatch as an oddity.
     pub(crate) fn recount(&self, host: usize, env: &Env, client: &Arc<MetadataClient>) -> TaskHandle {
         let mut caller = self.caller(host, env, client);
         env.tasks.spawn("recount", async move { caller.recount_all().await })

@@ -1,4 +1,4 @@
-//! What a bucket's name means: made, found, deleted, and made again as another bucket.
+//! Model of a bucket name: created, found, deleted, and reused for another bucket.
 
 use super::{
     history::{Call, History, Operation, Place, Reply, Violation},
@@ -12,7 +12,7 @@ const BUDGET: usize = 1_000_000;
 /// One name.
 struct Name;
 
-/// The bucket of that name, by its number; a number that nobody was told of yet is `None`.
+/// The bucket with that name, by number; the number is `None` until a reply has revealed it.
 type State = Option<Option<u64>>;
 
 #[derive(Clone, Copy, Debug)]

@@ -292,7 +292,7 @@ fn translate(on: &OnKey<'_>, names: &mut Names, versioned: bool) -> KeyCall {
                 .map(|(name, body)| (names.version(name), body.as_ref().map(|body| names.body(body))))
                 .collect(),
         },
-        // An upload whose creation nobody was told of may be in the list.
+        // The list may include an upload whose creation was never acknowledged.
         Some(Seen::Uploads(listed)) => KeyCall::Uploads {
             listed: listed
                 .iter()

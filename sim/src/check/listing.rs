@@ -1,8 +1,8 @@
 //! What pages of listings say, and what they say about each key.
 //!
-//! A page is one snapshot: for every key that lies between its marker and its end it is a read of that key, at one moment
-//! of the call. So nothing that was acknowledged before may be missing, nothing may be invented or come back, and pages
-//! that follow each other neither skip nor repeat a key that stays.
+//! A page is one snapshot: it counts as a read of every key between its marker and its end, at one moment of
+//! the call. So no acknowledged write may be missing, no key may be invented or reappear, and consecutive
+//! pages neither skip nor repeat a key that exists throughout.
 
 use super::history::{
     Body, Call, History, ListCall, Listed, ListedVersion, ObjectPage, Operation, Place, Reply, UploadName,
@@ -74,7 +74,7 @@ fn objects(list: &ListCall, page: &ObjectPage, keys: &Keys) -> Vec<(Place, Seen)
     let mut seen = Vec::new();
     for key in under(keys, &list.bucket, &list.prefix) {
         let text = group(list, key).unwrap_or(key);
-        // A marker that is the text of a group, or lies in one, stands for all of it, unless it says that the group is still to come.
+        // A marker equal to or inside a group covers the whole group, unless it flags it as not yet shown.
         let is_up_to = |marker: &str| match marker.strip_suffix(NOT_SHOWN) {
             Some(marker) => key <= marker,
             None => key <= marker || (group(list, key).is_some() && marker.starts_with(text)),
@@ -293,7 +293,7 @@ fn check_len(len: usize, max: u32) -> Result<(), String> {
     }
 }
 
-/// A page that goes on must come further, and past what it showed.
+/// A truncated page's next marker must not precede its last entry, or its own marker if it is empty.
 fn check_next(next: Option<&str>, last: Option<&str>, after: &str) -> Result<(), String> {
     match next {
         Some(next) if next < last.unwrap_or(after) => Err(format!("the next page begins before {last:?}")),

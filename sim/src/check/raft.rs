@@ -35,7 +35,7 @@ pub enum Observed {
     Leads { ballot: Ballot, last: Option<At> },
     /// An entry of its log, and a digest of what is in it.
     Holds { at: At, digest: u64 },
-    /// It told that it has the entries up to this one, durably.
+    /// The replica reported that the entries up to this one are durable.
     Flushed { at: At },
     /// The end of its log is dropped, for that of a leader.
     Truncated,
@@ -52,7 +52,7 @@ pub struct Group {
     promised: BTreeMap<u64, Ballot>,
     /// Up to where each replica said that it has the log.
     flushed: BTreeMap<u64, At>,
-    /// Whoever led, with the end of its log at its election.
+    /// Every leader, with the end of its log at its election.
     leaders: BTreeMap<Ballot, Option<At>>,
     held: BTreeMap<At, u64>,
     /// What is committed or applied anywhere, by index.
@@ -85,7 +85,7 @@ impl Group {
                 same("votes last", vote >= promised, || {
                     format!("{replica:#x} voted for {promised:?} and remembers {vote:?}")
                 })?;
-                // A crash may come between a vote that lasts and its being told.
+                // A crash may occur after a vote is persisted and before it is reported.
                 vote.map_or(Ok(()), |vote| self.promise(replica, vote))
             }
             Observed::Voted { ballot } => self.promise(replica, ballot),
@@ -162,7 +162,7 @@ impl Group {
             known.by = by;
         }
         let Some(by) = by.filter(|_| new || earlier) else { return Ok(()) };
-        // It may be told late that something was committed, when others have led since.
+        // A commit may be reported late, after other leaders have been elected.
         self.leaders
             .iter()
             .rev()
@@ -171,7 +171,7 @@ impl Group {
     }
 }
 
-/// Whatever was committed under an earlier ballot is in the log of whoever leads.
+/// A leader's log contains everything that was committed under an earlier ballot.
 fn complete(ballot: Ballot, last: Option<At>, committed: Option<At>) -> Result<(), Violation> {
     same("leader completeness", last >= committed, || {
         format!("{ballot:?} began with a log up to {last:?}, and {committed:?} was committed before")
@@ -213,11 +213,11 @@ mod tests {
             (2, Observed::Holds { at: at(1, 1), digest: 7 }),
             (1, Observed::Committed { at: at(1, 1) }),
             (2, Observed::Applied { at: at(1, 1), digest: Some(7) }),
-            // A greater candidate of the same term, and one that remembers more than it told.
+            // A greater candidate of the same term, and a replica that persisted more than it reported.
             (3, Observed::Voted { ballot: ballot(1, 2) }),
             (3, Observed::Opened { vote: Some(ballot(2, 2)), last: None }),
             (2, Observed::Leads { ballot: ballot(2, 2), last: Some(at(1, 1)) }),
-            // An entry that was never committed gives way to another one.
+            // An uncommitted entry is replaced by another one.
             (1, Observed::Holds { at: at(2, 1), digest: 8 }),
             (2, Observed::Holds { at: at(2, 2), digest: 9 }),
             (1, Observed::Flushed { at: at(2, 1) }),

@@ -9,7 +9,7 @@
 use super::history::Moment;
 use std::collections::BTreeMap;
 
-/// A call on one register that may have had an effect, or told something.
+/// A call on one register that may have had an effect or returned a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RegisterCall {
     pub access: Access,

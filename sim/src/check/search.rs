@@ -1,9 +1,10 @@
 //! Linearizability by search, after Wing, Gong and Lowe.
 //!
 //! J. M. Wing and C. Gong, "Testing and Verifying Concurrent Objects", JPDC 17, 1993; G. Lowe, "Testing for
-//! Linearizability", CCPE 29(4), 2017: take a call that nothing unexplained precedes, let the model do it, go on; where the
-//! model objects, go back. A set of calls that led to a state is looked at once. It takes any model, and exponential time in
-//! the number of calls that overlap, so histories are short: one key each.
+//! Linearizability", CCPE 29(4), 2017: pick a call that no unlinearized call precedes, apply it to the model
+//! and continue; backtrack if the model rejects it. Each pair of call set and state is visited once. The
+//! search accepts any model but is exponential in the number of overlapping calls, so histories are short:
+//! one key each.
 
 use super::history::Moment;
 use std::{

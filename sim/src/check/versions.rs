@@ -21,7 +21,7 @@ pub fn judge(history: &History) -> Vec<Violation> {
     violations
 }
 
-/// A body seen: where, under which name if one was told, and by which call.
+/// An observed body: its location, its version name if one was returned, and the call that saw it.
 struct Sighting<'h> {
     place: Place,
     body: &'h Body,

@@ -76,7 +76,7 @@ impl Faults {
             let offset = self.seed.below(len);
             let mut byte = [0];
             let readable = len > 0 && file.read_exact_at(&mut byte, offset).is_ok();
-            // The last batch may be torn by the crash itself: damage there is not told from that.
+            // The crash itself may tear the last batch, so damage there looks like a torn write.
             let torn = recent.iter().any(|(written, from, len)| {
                 *written == path && (*from..*from + *len as u64).contains(&offset)
             });

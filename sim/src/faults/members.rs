@@ -53,7 +53,7 @@ impl Faults {
         cluster.operate_beside(spared, &change);
     }
 
-    /// The operator lists voters of which none has ever run: the group has to go on as it was.
+    /// The operator lists only voters that have never run: the group must continue unchanged.
     fn replace_voters(&mut self, cluster: &mut Cluster, group: GroupId) {
         self.count(Kind::ChangeVoters);
         cluster.trace().event(format_args!("all voters of group {group} are to be others"));

@@ -125,8 +125,8 @@ impl Caller {
     }
 }
 
-/// Deletes of one name at the same time help each other, and each says that it is done: which of them did it cannot
-/// be told, so none of them counts as more than perhaps done.
+/// Concurrent deletes of one name help each other and all report success. Which one took effect is unknown,
+/// so each counts only as possibly done.
 struct Deleting {
     shared: Arc<Inner>,
     name: String,

@@ -1,4 +1,4 @@
-//! One client: calls one after another, records each, and sees to it that what it is told is what it records.
+//! One client: makes calls in sequence and records each with exactly the reply that it received.
 
 use super::{Inner, TestBucket, words::OWNER};
 use crate::{
@@ -25,7 +25,7 @@ use std::{
 
 /// For one call; elections and short faults fit in it.
 pub(super) const LIMIT: Duration = Duration::from_secs(6);
-/// How often a call without an outcome is made again under the same request.
+/// How often a call with an unknown outcome is retried as the same request.
 const RETRIES: u32 = 2;
 const CLOSED_POLL: Duration = Duration::from_millis(200);
 

@@ -1,8 +1,9 @@
 //! Slots that move to other drives while clients write, and what may count of such a write.
 //!
-//! A move is what a placement group's controller does: the next interval begins, and every metadata group is told that the
-//! drive which the slot has left takes no more shards. Writers know the newest placement, or one of those before it.
-//! Invariant: of a write that began after the fence was committed no shard counts on a drive that the slot had left.
+//! A move imitates a placement group's controller: the next interval begins, and every metadata group is
+//! notified that the slot's old drive takes no more shards. Writers know the newest placement or an earlier
+//! one. Invariant: if a write began after the fence was committed, none of its shards counts on a drive that
+//! the slot had left.
 
 use super::caller::{Caller, Pace};
 use crate::{check::history::Value, world::Seed};
@@ -160,7 +161,7 @@ impl Fences {
         (counted < QUORUM).then(|| format!("{blob:?} has {counted} shards that count"))
     }
 
-    /// Whether a write may be told that too few of its shards are where they belong.
+    /// Whether a write may be refused because too few of its shards are on the right drives.
     pub(crate) fn may_refuse(&self, value: Value, group: GroupId) -> bool {
         let state = self.state();
         let Some((_, sent)) = state.sent.get(&u128::from(value.0)) else { return false };

@@ -211,7 +211,7 @@ impl Caller {
         shared.quotas.state().buckets[bucket].calls.push(Some((Span { invoked, returned }, call)));
     }
 
-    /// Proposes a change and writes down what came of it; `None` from `told`: nobody expects that.
+    /// Proposes a change and records its outcome; `told` returns `None` for an unexpected one.
     async fn change(
         &mut self,
         info: &BucketInfo,

@@ -69,7 +69,7 @@ impl Clock for SimClock {
         let now = match coroutine::now() {
             Some(now) => now - self.origin,
             None if tokio::runtime::Handle::try_current().is_ok() => self.origin.elapsed(),
-            // Whoever steps the simulation looks into a process from outside: tokio would tell the machine's time.
+            // The simulation driver calls from outside a process, where tokio would return real time.
             None => return Duration::from_nanos(self.last.load(Ordering::SeqCst)),
         };
         let nanos = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);

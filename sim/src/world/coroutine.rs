@@ -1,9 +1,9 @@
 //! A loop that blocks on disks, on a thread of its own, which runs only while the task that stands for it waits.
 //!
-//! In production such a loop has a thread. Here a task has to take its place, yet a flush must take time, in which the
-//! other tasks go on and a crash may happen. So the loop keeps a thread, and a baton goes to and fro: the task hands it
-//! over to let the loop run on, the loop hands it back when it waits, ends, or passes time in a disk call. One
-//! of the two runs at a time, so the order of everything follows from the seed.
+//! In production such a loop has a thread. Here a task must replace it, yet a flush must take time, during
+//! which other tasks run and a crash may happen. So the loop keeps a thread, and the two exchange a baton:
+//! the task hands it over to resume the loop, and the loop hands it back when it waits, ends, or spends time
+//! in a disk call. Only one of the two runs at a time, so the seed determines the order of all events.
 //!
 //! A thread of a drive, which blocks on locks and signals too, waits for them through `runtime`'s schedule: that is the same baton.
 //!
@@ -38,7 +38,7 @@ type Panic = Box<dyn Any + Send>;
 enum Baton {
     Loop(Order),
     Task(Stop),
-    /// Taken by whoever runs.
+    /// Held by the side that is running.
     Held,
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn now() -> Option<Instant> {
 }
 
 impl Shared {
-    /// Hands the baton over, and goes on when it is back. Unwinds if the host is gone.
+    /// Hands the baton over and blocks until it returns. Unwinds if the host is gone.
     fn stop(&self, stop: Stop) {
         if self.is_dead.load(Ordering::SeqCst) {
             resume_unwind(Box::new(Died));

@@ -39,7 +39,7 @@ use tokio::sync::Notify;
 
 /// Of every simulated cluster.
 pub const CLUSTER: ClusterId = ClusterId(0x51);
-/// Where metadata lies on every host.
+/// The metadata directory of every host.
 const DIR: &str = "/meta";
 
 /// What all hosts of a run share.
@@ -67,7 +67,7 @@ struct State {
     seed: Seed,
     disk: SimDisk,
     number: Option<NodeId>,
-    /// Kept beside the identity, as nodes do: whoever lost its metadata begins with it.
+    /// Stored beside the identity, as on real nodes: a host that lost its metadata starts from this map.
     map: Option<Arc<ClusterMap>>,
     life: Option<Arc<Life>>,
     /// Why the process of the last life ended by itself.
@@ -101,7 +101,7 @@ pub struct Life {
 pub enum Order {
     /// An operator's change of the map.
     ChangeMap(Arc<dyn Fn(&mut ClusterMap) -> bool + Send + Sync>),
-    /// Counts every bucket anew and reads everything once more.
+    /// Recounts every bucket and rereads everything.
     Recount,
     /// All timers of the process fire at once, as after a suspension.
     Skip(Duration),
@@ -146,7 +146,7 @@ impl Host {
         self.state().number
     }
 
-    /// Why its last process ended by itself, told once.
+    /// Why the last process exited on its own; returned only once.
     pub fn take_ended(&self) -> Option<String> {
         self.state().ended.take()
     }
@@ -301,7 +301,7 @@ impl Host {
         self.stores.set_full(false);
     }
 
-    /// What lies on the disk of a host that is down, or faults of one that is up.
+    /// The disk, to access its contents while the host is down or to inject faults while it is up.
     pub fn disk(&self) -> SimDisk {
         self.state().disk.clone()
     }

@@ -21,7 +21,7 @@ struct Judged {
     groups: BTreeMap<GroupId, Group>,
     /// Everyone that was ever seen.
     replicas: BTreeMap<GroupId, Vec<ReplicaId>>,
-    /// Whoever voted last, until somebody asks.
+    /// The node that voted last, until `take_voter` clears it.
     voted: Option<NodeId>,
     violations: Vec<String>,
 }
@@ -54,7 +54,7 @@ impl RaftJudge {
         }
     }
 
-    /// All that a node had of its replicas is gone: none of them may go on.
+    /// The node lost all state of its replicas: none of them may continue.
     pub(crate) fn wiped(&self, node: NodeId) {
         let judged = &mut *self.judged();
         for (group, replicas) in &judged.replicas {

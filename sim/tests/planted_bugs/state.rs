@@ -1,10 +1,10 @@
 //! A group's state machine under random calls from one seed, seen only through what it answers.
 //!
-//! The calls are a history like any other and are judged as one. Beside it stand replicas that apply the same entries cut
-//! otherwise, or go on from a snapshot of the first; requests that come again; a bucket's counters; blobs that are named
-//! and garbage at once; a request that comes after its time; a row that changed by itself; what
-//! belongs to a level that the group has reached or not; owners of buckets that are deleted; requests that come with another
-//! command, or from a history that is lost.
+//! The calls form an ordinary history and are checked as one. Also checked: replicas that apply the same
+//! entries in different batches, or resume from a snapshot of the first; retried requests; a bucket's
+//! counters; blobs that are both referenced and garbage; an expired request; a row that changed
+//! spontaneously; behavior that depends on the group's feature level; owners of deleted buckets; requests
+//! that arrive with another command, or from a lost history.
 
 mod calls;
 mod fence;

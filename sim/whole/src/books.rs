@@ -1,6 +1,6 @@
-//! The books of a cluster at rest: what every drive has against what metadata names.
+//! Shard audit of an idle cluster: compares each drive's contents with what the metadata references.
 //!
-//! Each machine lists and reads its own drives; one of them walks the metadata. Whoever steps the simulation compares.
+//! Each machine lists and reads its own drives, and one scans the metadata. The simulation driver compares.
 
 use crate::cluster::Cluster;
 use ashlar_admin::running::Running;
@@ -40,7 +40,7 @@ struct Found {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdict {
     pub wrong: Vec<String>,
-    /// Shards on drives that nothing names.
+    /// Orphans: stored shards that no metadata references.
     pub unnamed: Vec<(DriveId, ShardId)>,
     pub chunks: usize,
     /// Chunks that a rule has moved to another profile.
@@ -196,7 +196,7 @@ impl Books {
         let mut wrong = found.wrong.clone();
         let lacking = found.named.iter().filter(|place| !has(place));
         wrong.extend(lacking.map(|(drive, shard)| format!("drive {drive} does not have {shard}")));
-        // What nothing names may rot, or be gone with a drive that was pulled.
+        // Orphans may be corrupt, or lost with a removed drive.
         let damaged = found.damaged.intersection(&found.named);
         wrong.extend(damaged.map(|(drive, shard)| format!("{shard} on drive {drive} is damaged")));
         let stored =

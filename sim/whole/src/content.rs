@@ -10,7 +10,7 @@ const HEAD: usize = 16;
 /// The smallest part that may have others behind it.
 const PART_MIN: usize = 5 << 20;
 
-/// How long the object of a value is: some lie with their metadata, some in one stripe, some in several.
+/// The size of a value's object: some are stored inline in metadata, some in one stripe, some in several.
 pub fn len_of(value: Value) -> usize {
     let mut seed = Seed::new(value.0 ^ 0x00c0_7e47);
     match seed.below(100) {

@@ -1,8 +1,8 @@
 //! Whole nodes on simulated machines, from one seed: object service, data path, drives, Raft log and tables.
 //!
-//! `ashlar-sim` has the world (clock, randomness, tasks, disks, network) and the oracles over histories. Here are machines with
-//! drives, clients that write and compare every byte, what befalls them, and the books: once all is quiet, what is on every drive
-//! has to be what metadata names.
+//! `ashlar-sim` has the world (clock, randomness, tasks, disks, network) and the oracles over histories. This
+//! crate adds machines with drives, clients that write and compare every byte, faults, and a shard audit:
+//! once the cluster is idle, each drive must hold exactly what the metadata references.
 
 #[cfg(not(any(tokio_unstable, doc)))]
 compile_error!("the simulation repeats nothing without `--cfg tokio_unstable`: see .cargo/config.toml");

@@ -141,7 +141,7 @@ impl Machine {
         lock(&self.state)
     }
 
-    /// Why its last process ended by itself, told once.
+    /// Why the last process exited on its own; returned only once.
     pub fn take_ended(&self) -> Option<String> {
         self.state().ended.take()
     }
@@ -317,7 +317,7 @@ impl Machine {
         owned.extend(self.shared.writers.get().map(|writers| writers.start(&running)));
         if self.shared.settings.moves_ranges {
             let (shared, trace) = (Arc::clone(&self.shared), self.shared.trace.clone());
-            // The books of a run with clients need a cluster at rest.
+            // The shard audit of a run with clients needs an idle cluster.
             let is_on = move || {
                 shared.operator.is_ready()
                     && (shared.settings.clients_per_machine == 0 || shared.clients.is_open())

@@ -215,7 +215,7 @@ impl Group {
         }
     }
 
-    /// A repetition, and what it was answered at first if it is not told to be expired.
+    /// Repeats a request. Returns the first and the new outcome, which must match unless it has expired.
     pub(super) fn repeat(&mut self, index: usize) -> (Outcome, Outcome) {
         let Entry { request, command, .. } = self.entries[index].clone();
         let first = self.outcomes[index].clone();

@@ -126,7 +126,7 @@ const THREE: Shape = SHAPES[2];
 const LONG_GRACE: Duration = Duration::from_secs(3600);
 pub(super) const SHORT_GRACE: Duration = Duration::from_secs(5);
 
-/// Sequences that once made `status` lie or a restore fail.
+/// Sequences that once caused a wrong `status` or a failed restore.
 pub const CASES: [&str; 13] = [
     "replace-drive",
     "wrong-clock",

@@ -43,7 +43,7 @@ use std::{
 
 /// With 0, the bucket has only snapshots.
 const KEEP_SECONDS: [u64; 4] = [0, 8, 20, 40];
-/// They lie in all ranges of a split bucket, and under both lifecycle rules.
+/// These keys cover all ranges of a split bucket and both lifecycle rules.
 const KEYS: [&str; 12] = ["0h", "10h", "15h", "1h", "25h", "2h", "3-h", "3h", "4h", "5h", "7h", "9h"];
 const SNAPSHOTS_KEPT: usize = 4;
 const CALL_LIMIT: Duration = Duration::from_secs(10);

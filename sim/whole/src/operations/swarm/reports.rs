@@ -115,7 +115,7 @@ impl World {
     fn check_restore_report(&mut self, readable: u64, unreadable: u64) -> Result<(), Failed> {
         let (good, bad): (Vec<_>, Vec<_>) =
             self.listed()?.into_iter().partition(|version| version.is_readable);
-        // Replication goes on after the count.
+        // Replication continues after the count.
         let written = good.iter().filter(|version| version.bucket.name.as_str() == BUCKET).count();
         if unreadable != bad.len() as u64 || !(written as u64..=good.len() as u64).contains(&readable) {
             return Err(Failed(format!(
