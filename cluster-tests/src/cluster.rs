@@ -90,7 +90,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// What lies between nodes that were started with proxies before them.
+    /// The links between nodes that were started behind proxies.
     pub fn links(&self) -> &Links {
         &self.links
     }

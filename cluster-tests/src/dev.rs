@@ -31,7 +31,7 @@ const SECRET_KEY: &str = "onlyThisStoryKnowsTheSecretOfItsCluster0";
 #[derive(Debug)]
 pub struct Dev {
     data: PathBuf,
-    /// Log and ready file, apart from the data, so that the data may lie on a file system that goes away.
+    /// Holds the log and the ready file, apart from the data, whose file system may disappear.
     side: PathBuf,
     port: Port,
     /// Added to the port.

@@ -1,4 +1,4 @@
-//! Stories told by real processes, seen through sockets only.
+//! End-to-end scenarios (stories) that run real processes and observe them only through sockets.
 //!
 //! This library is the harness: it builds the `ashlar` binary, runs clusters of it in temporary directories, talks
 //! to them as an operator (`ashlar ... --json`) and as a client (the AWS SDK), and keeps the records that the

@@ -1,8 +1,7 @@
 //! TCP ports on loopback that stay ours for as long as a node may want them back.
 //!
-//! A node keeps its addresses over restarts, and while it is dead nobody else may take them. So ports lie below the
-//! range that the kernel gives to outgoing connections, and each one is locked by a file against other test
-//! processes.
+//! A node keeps its addresses across restarts, and nothing else may take them while it is down. So the ports
+//! are below the kernel's ephemeral range, and a lock file guards each against other test processes.
 
 use anyhow::{Context, Result, bail};
 use std::{
@@ -21,7 +20,7 @@ pub struct Port {
 }
 
 const LOWEST: u16 = 12_000;
-/// Where Linux begins with ephemeral ports unless told otherwise.
+/// The default start of Linux's ephemeral port range.
 const EPHEMERAL_DEFAULT: u16 = 32_768;
 
 impl Port {

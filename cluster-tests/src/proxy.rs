@@ -1,8 +1,8 @@
-//! What lies between nodes: a proxy before each, and which directions are cut.
+//! The network between nodes: a proxy in front of each, and the directions that are cut.
 //!
-//! A cut holds the bytes that flow from one node to another back, on every connection between the two, whoever opened
-//! it, as a network does that loses packets in one direction. Connections stay open and bytes stay in order: what was
-//! held arrives when the cut is healed, if anyone still waits for it.
+//! A cut holds back the bytes from one node to another on every connection between the two, whichever side
+//! opened it, like a network that drops packets in one direction. Connections stay open and bytes stay in
+//! order: held bytes arrive when the cut is healed, if the receiver is still waiting.
 //!
 //! Who opened a connection is found by its socket: the kernel tells the inode of a port, and the inode is open in one
 //! process.

@@ -1,7 +1,8 @@
 //! Frozen stores of released builds: what is in them, by the manifest beside each image, and whether it still is.
 //!
-//! `cluster-tests/released/freeze` makes them. An image is a packed directory of `ashlar dev`. A manifest changes while a
-//! story goes on: what is written to the store is added, and what a kill left open is settled by the first look at it.
+//! `cluster-tests/released/freeze` creates them. An image is a packed directory of `ashlar dev`. A manifest
+//! changes during a story: new writes are added, and the first read settles any outcome that a kill left
+//! unknown.
 
 mod protected;
 mod servers;
@@ -62,7 +63,7 @@ pub struct Manifest {
     pub feature_level: Option<u64>,
     /// Objects by bucket and key, as a read without a version gives them. A listing shows these and no others.
     objects: BTreeMap<String, BTreeMap<String, Told>>,
-    /// Some of its shards were never written; the builds after it write them unasked.
+    /// Some of the store's shards were never written; later builds write them automatically.
     #[serde(default)]
     pub becomes_whole: bool,
     #[serde(default)]

@@ -11,7 +11,7 @@ const INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// What a look at a condition found.
 pub enum Probe<T> {
     Done(T),
-    /// Why not; the last one is told when the deadline passes.
+    /// Why not; the last reason is reported when the deadline passes.
     NotYet(String),
 }
 

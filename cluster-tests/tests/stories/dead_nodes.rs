@@ -169,7 +169,7 @@ async fn read_all(ledger: &Ledger, through: &[u32], cluster: &Cluster) -> Result
     .await
 }
 
-/// What was written while nodes were dead lies on distinct drives of living ones, with a loss to spare.
+/// Data written while nodes were down is on distinct drives of live nodes and can survive another loss.
 async fn check_placement(cluster: &Cluster, witness: u32, key: &str, dead: &[u32]) -> Result<()> {
     let explain = cluster.explain(witness, BUCKET, key).await?;
     ensure!(!explain.inline && !explain.chunks.is_empty(), "{key} is in shards: {explain:?}");

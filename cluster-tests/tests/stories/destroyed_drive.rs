@@ -1,5 +1,5 @@
-//! A drive of a running node is destroyed. One command takes what stands in its place; everything is whole again, the books of all
-//! drives are right, and two more drives may be lost.
+//! A drive of a running node is destroyed. One command adopts its replacement; redundancy is restored, every
+//! drive passes `ashlar check`, and two more drives may be lost.
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{

@@ -16,9 +16,9 @@ use std::{collections::BTreeSet, fs::OpenOptions, os::unix::fs::FileExt, time::D
 
 const BUCKET: &str = "flipped";
 const UNIT: u64 = 64 << 10;
-/// Twelve stripes and a short one: shards that lie in extents.
+/// Twelve stripes and a short one: the shards are stored in extents.
 const LARGE: u64 = (3 << 20) + 12_345;
-/// One stripe and a short one: shards that lie in the log of their drive.
+/// One stripe and a short one: the shards are stored in their drive's log.
 const SMALL: u64 = (256 << 10) + 1234;
 const EXPLAINED_WITHIN: Duration = Duration::from_secs(30);
 
@@ -112,7 +112,7 @@ async fn damage_object(
         let slot = whole.slot(*slot).context("every slot is explained")?;
         let kind = if damage.len == LARGE { "extents" } else { "log" };
         ensure!(slot.file.parent().is_some_and(|dir| dir.ends_with(kind)), "not in {kind}: {slot:?}");
-        // Only the first extent of a shard is told: it has to hold all units that are to be damaged.
+        // Only a shard's first extent is reported, so it must hold all units to be damaged.
         let rows = damage.len / (UNIT * u64::from(whole.k));
         ensure!(slot.len >= rows * UNIT, "the shard is in several extents: {slot:?}");
         flip(slot, damage.extent, random).with_context(|| format!("{slot:?}"))?;

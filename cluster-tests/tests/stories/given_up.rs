@@ -1,5 +1,5 @@
-//! A node is gone for good. An operator gives it up, its shards are made again on the others while clients write, and then two more
-//! nodes are lost: everything reads.
+//! A node is permanently lost. An operator gives it up, and its shards are rebuilt on the others while
+//! clients write. After the loss of two more nodes, everything is still readable.
 
 use anyhow::{Result, ensure};
 use ashlar_cluster_tests::{

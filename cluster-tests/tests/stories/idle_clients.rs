@@ -55,8 +55,8 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     cluster.stop().await
 }
 
-/// Asks, and keeps the connection for the next time. Begins anew when it was closed meanwhile, as clients do. `answered`
-/// hears of the first time.
+/// Sends requests over a kept-alive connection and reconnects when it is closed, as clients do. Notifies
+/// `answered` of the first response.
 async fn pooled(s3: SocketAddr, answered: mpsc::UnboundedSender<()>) {
     let mut answered = Some(answered);
     let request = format!("GET /absent HTTP/1.1\r\nhost: {s3}\r\n\r\n");

@@ -1,6 +1,6 @@
-//! Keys of the store: objects are away without theirs and there again with it, and a new key takes the place of the old one without
-//! a byte being rewritten; with a passphrase they lie encrypted. What happened to a bucket is in its access log after a restart, and
-//! who changed it in the audit log.
+//! Encryption keys: objects are unreadable without their key and readable once it is back, and a new key
+//! replaces the old one without rewriting data; with a passphrase, keys are stored encrypted. After a
+//! restart, a bucket's access log shows its requests and the audit log shows who changed it.
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{

@@ -1,5 +1,5 @@
-//! Two of three nodes are gone. An operator lets the metadata groups go on from the third, and later the two come back: they
-//! take part again, and what was acknowledged meanwhile stays.
+//! Two of three nodes are lost. An operator recovers the metadata groups from the third. Later the two return
+//! and rejoin, and writes acknowledged in the meantime are kept.
 
 use anyhow::{Result, ensure};
 use ashlar_cluster_tests::{

@@ -1,6 +1,6 @@
-//! A node of six drives loses one, first from its configuration, then by an unmounted directory. It starts
-//! all the same, says which drive is away and what to do, reads and writes go on, and the drive comes back
-//! when it is put back.
+//! A node with six drives loses one, first from its configuration, then by an unmounted directory. It still
+//! starts, reports the missing drive and the remedy, serves reads and writes, and uses the drive again once
+//! it is back.
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{

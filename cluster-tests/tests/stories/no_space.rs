@@ -1,5 +1,5 @@
-//! Another program fills the device of a node's metadata for a moment. Nothing that was acknowledged is lost, objects can be
-//! deleted meanwhile, and the node goes on by itself once there is space.
+//! Another program briefly fills a node's metadata device. No acknowledged write is lost, objects can be
+//! deleted meanwhile, and the node recovers automatically once there is space.
 //!
 //! The device is a file system in memory of its own, which needs root; skips loudly without it.
 
@@ -24,7 +24,7 @@ use std::{
 use tokio::task::JoinSet;
 
 const BUCKET: &str = "kept";
-/// Lies in the tables, so that metadata grows by it.
+/// Stored inline, so that each object grows the metadata.
 const LEN: u64 = 12 << 10;
 const WRITERS: u64 = 8;
 const REFUSED_WITHIN: Duration = Duration::from_secs(30);
@@ -60,7 +60,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     }
     let stored = writers.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
     filling.await??;
-    // Its replicas may be opened anew just then, and a request whose outcome nobody knows comes again, as with every SDK.
+    // Replicas may be reopening just now, so a request with an unknown outcome is retried, as in every SDK.
     cluster
         .client(1)
         .delete_object()

@@ -1,8 +1,8 @@
-//! Conditional writers race while what one leader sends, or what is sent to it, does not arrive: first the one, then
-//! the other. In both cases the others go on without it, and nothing that it believes meanwhile counts.
+//! Conditional writers race while first a leader's outgoing traffic is blocked, then its incoming traffic. In
+//! both cases the others continue without it, and its stale state has no effect.
 //!
-//! All traffic between nodes passes proxies that hold the bytes of a cut direction back, whoever opened the connection,
-//! and let them go when the cut is healed: late messages are a part of the story.
+//! All traffic between nodes passes through proxies that hold back the bytes of a cut direction, whichever
+//! side opened the connection, and release them when the cut is healed: late messages are part of the test.
 
 use super::race::Race;
 use anyhow::{Context, Result, ensure};

@@ -1,5 +1,6 @@
-//! Two of six nodes are away while objects are written, and the gateways that wrote them die before the two are back. The shards
-//! that others took for them go where they belong unasked: the loss of two other nodes costs nothing.
+//! Two of six nodes are down while objects are written, and the gateways that wrote them die before the two
+//! return. Handed-off shards move to their proper drives automatically, so losing two other nodes loses no
+//! data.
 
 use anyhow::Result;
 use ashlar_cluster_tests::{

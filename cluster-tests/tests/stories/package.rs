@@ -107,7 +107,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
         .stderr(file)
         .spawn()?;
     let pid = node.id().context("a process that was just started has an id")?;
-    // Seen through the node's own root: the socket lies in its copy of the machine.
+    // Reached through the node's own root: the socket is in its copy of the machine.
     let admin = PathBuf::from(format!("/proc/{pid}/root/var/lib/ashlar/admin.sock"));
     let init = until("the node to be up", UP_WITHIN, async || {
         if let Some(status) = node.try_wait()? {

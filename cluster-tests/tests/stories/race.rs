@@ -29,7 +29,7 @@ use tokio::task::JoinSet;
 const WRITERS: usize = 8;
 /// Writers that try to create one key.
 const RIVALS: u64 = 3;
-/// A bucket lies in one group; so many are tried until every group has one.
+/// A bucket belongs to one group; up to this many are tried until every group has one.
 const BUCKETS_MAX: usize = 16;
 /// Acknowledged writes that count as progress.
 const PROGRESS: usize = 15;

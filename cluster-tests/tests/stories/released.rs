@@ -1,8 +1,9 @@
 //! Stores of released builds open: all that was acknowledged is there, they take writes, and they are whole after a kill.
 //! That holds at the feature level of their release, and after `upgrade finalize`.
 //!
-//! The images lie in `cluster-tests/released`. Among them are three nodes that were killed while writing, a directory
-//! that was started with one node, then with six, and a store on whose log its own release panics.
+//! The images are in `cluster-tests/released`. They include three nodes that were killed while writing, a
+//! directory that was started with one node, then with six, and a store whose log makes its own release
+//! panic.
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{

@@ -1,5 +1,5 @@
-//! All nodes get new addresses at once, as in a network that is renumbered. Each is told where the others may be, and the cluster
-//! goes on.
+//! All nodes get new addresses at once, as in a renumbered network. Each is configured with its peers'
+//! possible addresses, and the cluster continues to work.
 
 use anyhow::{Result, ensure};
 use ashlar_cluster_tests::{

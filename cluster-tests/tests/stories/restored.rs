@@ -1,5 +1,5 @@
-//! A cluster loses its metadata, all of it on two nodes, and goes on from a backup. The third node still has old metadata, which it
-//! gives up.
+//! A cluster loses its metadata, all of it on two nodes, and is restored from a backup. The third node
+//! discards the old metadata that it still has.
 
 use anyhow::{Result, ensure};
 use ashlar_cluster_tests::{

@@ -32,7 +32,7 @@ pub(crate) async fn run(story: &Story) -> Result<()> {
     says(abroad.node(1), &["refused a caller", &ours]).await?;
     shows(&home, "node 2 to be down", |nodes| nodes.iter().any(|node| node.id == 2 && !node.up)).await?;
 
-    // Its own cluster was told where it is now.
+    // The moved node's own cluster has learned its new address.
     moved_to(&abroad, 1, &address).await?;
     abroad.stop().await?;
     home.restart(&[2]).await?;

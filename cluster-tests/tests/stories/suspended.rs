@@ -1,5 +1,5 @@
-//! Conditional writers race while the leader of each group in turn is suspended, for longer than elections take, and
-//! goes on as if nothing had happened: what it believes then is old, and nothing of it may count.
+//! Conditional writers race while each group's leader in turn is suspended for longer than an election takes,
+//! then resumes unaware of the pause: its stale state must have no effect.
 
 use super::race::Race;
 use anyhow::{Context, Result, ensure};

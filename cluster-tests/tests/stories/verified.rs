@@ -1,4 +1,5 @@
-//! A drive decays. An operator has it read again: each damaged shard is found before a reader meets it, and is made anew in its place.
+//! A drive's data is corrupted. An operator starts a scrub, which finds each damaged shard before a reader
+//! does; the shard is rebuilt in place.
 
 use anyhow::{Context, Result, ensure};
 use ashlar_cluster_tests::{
