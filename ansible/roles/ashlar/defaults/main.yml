@@ -26,7 +26,7 @@ ashlar_metrics_listen: "{{ '0.0.0.0' if ashlar_prometheus_targets else '127.0.0.
 # Further keys of node.toml, such as `labels`, `memory_limit` and `s3`.
 ashlar_settings: {}
 
-# k+m; empty: the widest that goes on taking writes after the loss of a node.
+# k+m; empty: the widest profile that still accepts writes after the loss of a node.
 ashlar_profile: ""
 
 # Where the first user's keys go, encrypted by ansible-vault, on the machine where Ansible runs.

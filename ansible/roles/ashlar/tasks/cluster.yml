@@ -1,5 +1,5 @@
 ---
-# Each node is asked what it belongs to, so that a run that was broken off goes on where it ended.
+# Query each node's cluster membership, so that an interrupted run resumes where it stopped.
 - name: Ask each node for its cluster
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'status'] + ashlar_admin }}"

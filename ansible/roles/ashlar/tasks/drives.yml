@@ -1,6 +1,6 @@
 ---
-# A device becomes a file system that is mounted by its UUID, whatever name the kernel gives it at the next boot. A host whose device is
-# away boots all the same, and its node goes on with the other drives.
+# Each device gets a file system that is mounted by UUID, because its kernel name may change at boot. A host
+# with a missing device still boots, and its node continues with the other drives.
 - name: Install the tools of the file system
   ansible.builtin.include_tasks: packages.yml
   vars:
