@@ -22,7 +22,7 @@ use std::{
 };
 use tokio::sync::{mpsc, watch};
 
-/// Samples go on their way together.
+/// Samples are sent in batches at this interval.
 const FLUSH: Duration = Duration::from_millis(250);
 const PAGE_KEYS: &str = "1000";
 /// After a failure, so that a store that is away is not asked a thousand times a second.

@@ -1,4 +1,4 @@
-//! What clients measured, gathered while the run goes on: latencies by kind of request, and what each second had.
+//! Client measurements, collected during the run: latencies by kind of request, and totals for each second.
 
 use crate::{
     plan::Operation,

@@ -7,7 +7,7 @@ use crate::{
 };
 use std::fmt::Write;
 
-/// Mean size from which on processor time is told by the GiB.
+/// Mean request size at or above which processor time is reported per GiB.
 const LARGE_MIB: f64 = 0.25;
 
 /// Ends with a line break.

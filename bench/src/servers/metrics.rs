@@ -8,7 +8,7 @@ use http::{Request, StatusCode, uri::Authority};
 use http_body_util::{BodyExt, Limited};
 use std::time::Duration;
 
-/// The run goes on without a node that does not answer.
+/// The run continues without a node that does not answer within this time.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 const LEN_MAX: usize = 16 << 20;
 /// Name that the data directory has among the drives in metrics: each write of metadata is flushed there.
