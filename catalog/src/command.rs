@@ -79,7 +79,8 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether it brings new objects, uploads or buckets. All else goes on where space is short: most of it frees some.
+    /// Whether the command adds objects, uploads or buckets. Other commands still run when space is low: most
+    /// of them free some.
     pub fn adds(&self) -> bool {
         if let Self::Partition(command) = self {
             return command.scope().bucket() != Some(BucketId::ARCHIVE)

@@ -18,7 +18,7 @@ pub enum Plant {
     StaleRecordAccepted,
     /// The log lets go of entries whose effects are not durable yet.
     PurgePastPersisted,
-    /// A replica whose log lost records goes on under its old name.
+    /// A replica whose log lost records continues under its old name.
     WipedVoterVotes,
     /// A leader answers queries without asking whether it still leads.
     LocalLeaderRead,
@@ -54,7 +54,7 @@ pub enum Plant {
     OldMetadataUsed,
     /// A request is known by its id alone, whatever command comes with it.
     RequestKnownById,
-    /// A group that begins anew goes on with the numbers of the tables that it has.
+    /// A recovered group continues from the counters in its tables, without advancing them.
     NumbersComeBack,
     /// A node is known by its address alone: another machine that has it is taken for the node.
     AddressIsNode,

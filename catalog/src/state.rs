@@ -1,21 +1,24 @@
 //! The state machine of a metadata group: `(tables, entry) -> (tables, outcome)`.
 //!
-//! Owns what commands mean. Knows no Raft, no clock and no randomness: everything an outcome depends on is in the
-//! entry or in the tables, so that every replica that applies the same entries holds the same rows, byte by byte,
-//! however the entries were cut into batches.
+//! Defines what commands mean. Uses no Raft, clock or randomness: an outcome depends only on the entry and
+//! the tables, so replicas that apply the same entries hold byte-identical rows, however the entries were
+//! batched.
 //!
-//! One file a step: `apply` dispatches and remembers outcomes (`recent` tells most requests that they are new without a look), `put`,
-//! `delete`, `upload`, `complete`, `bucket`, `quota`, `fence`, `repair`, `crowding`, `garbage`, `hold`, `work`, `change` change partitions, `recover` begins a group anew from one replica, `system`, `join`, `directory`, `identities` change
-//! group 0; `query` and `listing` read; `digest`, `rescan`, `snapshot` and `install` compare and replace replicas.
+//! One file per step: `apply` dispatches and stores outcomes (`recent` identifies most new requests without a
+//! lookup); `put`, `delete`, `upload`, `complete`, `bucket`, `quota`, `fence`, `repair`, `crowding`,
+//! `garbage`, `hold`, `work` and `change` modify partitions; `recover` restarts a group from one replica;
+//! `system`, `join`, `directory` and `identities` modify group 0; `query` and `listing` read; `digest`,
+//! `rescan`, `snapshot` and `install` compare and replace replicas.
 //!
 //! Invariants (`verify` checks them in tests):
 //!  - counters equal a recount;
-//!  - every blob is named once: by a manifest, a part or a garbage row; garbage of single shards that a slot has left comes
-//!    beside that, each with a row of `Left`, and never names a shard where the chunk has it now;
-//!  - every empty slot of a chunk has a repair row, and every repair row names a chunk that is there;
-//!  - what is counted in `work` equals a recount;
+//!  - every blob is referenced once: by a manifest, a part or a garbage row; garbage for single shards that a
+//!    moved slot left behind is additional, has a `Left` row each, and never refers to a shard's current
+//!    location;
+//!  - every empty slot of a chunk has a repair row, and every repair row refers to an existing chunk;
+//!  - the counts in `work` equal a recount;
 //!  - `Current` holds a key exactly if its newest version is not a delete marker;
-//!  - `Null` names the null version of a key exactly if there is one outside `Current`.
+//!  - `Null` refers to the null version of a key exactly if there is one outside `Current`.
 
 mod ages;
 mod append;
@@ -141,7 +144,7 @@ struct Cached {
     changes: crate::archive::Changes,
 }
 
-/// The replica cannot go on. All but `Snapshot` are final: restart it from what is durable, or from a snapshot.
+/// The replica cannot continue. All but `Snapshot` are fatal: restart it from durable state or a snapshot.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
     #[error(transparent)]
@@ -295,7 +298,7 @@ impl StateMachine {
         applying.failed = true;
         let mut cached = self.cached().clone();
         let done = change(&mut cached, &mut applying.recent);
-        // What is written and not known to be is no reason to go on with older answers.
+        // A failed change may still have been written, so cached answers are dropped either way.
         self.remembered.forget();
         let done = done?;
         cached.allow_formats(&*self.kv)?;
@@ -347,7 +350,7 @@ fn decode<T: Row>(table: Table, value: &[u8]) -> Result<T, StateError> {
     encoding::decode_row(value).map_err(|source| StateError::Row { table, source })
 }
 
-/// Sees the rows of a range in order until told to stop; ends at the first error.
+/// Visits the rows of a range in order until `visit` breaks or the first error occurs.
 fn for_each(
     kv: &dyn KvRead,
     table: Table,

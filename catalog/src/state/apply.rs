@@ -161,7 +161,7 @@ impl<'a> Apply<'a> {
             | Command::SetArchive(_)
             | Command::SetFeatureLevel { .. } => PRUNED_PER_ENTRY,
         };
-        // First, so that a reader that comes back late begins anew.
+        // Expired holds are removed first, so that a reader that renews late starts a new hold.
         self.forget_holds(limit)?;
         let is_change = self.is_change(&entry.command)?;
         let outcome = match self.command(&entry.command) {

@@ -1,15 +1,15 @@
-//! Fences: after a slot was moved, no shard that was acknowledged where the slot was before counts.
+//! Fences: after a slot has moved, shards acknowledged at its old location no longer count.
 //!
-//! A placement group's controller commits a fence in every metadata group before the verifying pass of a move. From then
-//! on a chunk that is committed under an older interval has its shards on superseded drives treated as missing: a
-//! repair row each in the same apply. If too few shards stay, the write is refused with `Retry` and its blobs are
-//! garbage. So all that the verifying pass can miss has a repair row.
+//! A placement group's controller commits a fence in every metadata group before the verifying pass of a
+//! move. After that, a chunk committed under an older interval has its shards on superseded drives treated as
+//! missing: each gets a repair row in the same apply. If too few shards remain, the write is refused with
+//! `Retry` and its blobs are garbage. So everything the verifying pass can miss has a repair row.
 //!
-//! A superseded shard itself is left where it is: the sweep of its drive finds it, named by no row. To delete it here
-//! could hit a shard of the same slot that a cancelled move brought back to the drive.
+//! A superseded shard stays in place: the sweep of its drive finds it as an orphan. Deleting it here could
+//! hit a shard of the same slot that a cancelled move brought back to the drive.
 //!
-//! What was superseded once stays so for older intervals, even if a cancelled move gives the drive the slot back: then
-//! a repair is done in vain, and none is left out. The rows grow by one entry for each drive a slot has ever left.
+//! A drive stays superseded for older intervals, even if a cancelled move returns the slot to it: that causes
+//! a needless repair, but none is missed. The rows grow by one entry for each drive a slot has ever left.
 
 use super::{
     StateError,

@@ -1,11 +1,11 @@
-//! From content that nothing names any more to rows of `Gc`, and their end.
+//! Garbage collection: creates `Gc` rows for unreferenced content, and removes them.
 //!
-//! One row an entry: it is worked off as a whole, and its time is the entry's.
+//! One row per entry: it is processed as a whole and has the entry's time.
 //!
-//! A slot that has moved leaves its old shard behind. That goes into a row as well, as a blob in which nothing but this
-//! shard is named, and of which no placement group says where else it may be. Until it is deleted `Left` remembers it: the
-//! slot must not come back to that drive before, because a shard is deleted by its id. `KeepShards` removes the row of `Left`
-//! for a slot that has to come back, and garbage without such a row is not handed out.
+//! A moved slot leaves its old shard behind. That shard also goes into a row, as a blob that lists only this
+//! shard and has no placement group to suggest other locations. `Left` tracks it until it is deleted: the
+//! slot must not return to that drive earlier, because shards are deleted by id. `KeepShards` removes the
+//! `Left` row of a slot that has to return, and garbage without such a row is not handed out.
 
 use super::{
     StateError,

@@ -1,11 +1,11 @@
 //! The three listings: one page each, from one view of the tables.
 //!
-//! Work is bounded by the page: a row that is visited becomes an entry, and a group of keys under a common prefix
-//! costs one jump, however many rows it has. What was removed may still be in the way: a page that has passed a number
-//! of such rows ends before it is full, with the last of them as its marker.
+//! Work is bounded by the page: each visited row becomes an entry, and a group of keys under a common prefix
+//! costs one seek, however many rows it has. Removed rows may still have to be skipped: a page that has
+//! skipped a certain number of them ends early, with the last one as its marker.
 //!
-//! A marker is a key, or the text of a group. A group that it is the text of, or lies in, is not shown again, as in S3. Where a page
-//! ends in the middle of a group that it has not shown, its marker says so.
+//! A marker is a key or a group's prefix. As in S3, a group that equals or contains the marker is not listed
+//! again. If a page ends inside a group that it has not listed, its marker records that.
 
 use super::{StateError, decode, query, record};
 use crate::{
@@ -52,7 +52,7 @@ impl Scope<'_> {
         key.get(..self.prefix.len() + at + self.delimiter.len())
     }
 
-    /// The group that the marker is the text of, or lies in.
+    /// The group that equals or contains the marker.
     pub(super) fn group_passed(&self) -> Option<&str> {
         self.after.starts_with(self.prefix).then(|| self.group(self.after))?
     }

@@ -39,7 +39,7 @@ pub(super) struct KeyContext<'a> {
     pub(super) bucket: BucketId,
     pub(super) versioning: Versioning,
     pub(super) key: &'a ObjectKey,
-    /// Written back by whoever opened the place.
+    /// Written back by the caller that created this context.
     pub(super) counts: CounterRecord,
     /// For a split bucket, this group's part of it.
     pub(super) quota: Quota,

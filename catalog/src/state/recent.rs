@@ -1,9 +1,10 @@
-//! Which requests were surely never applied: the usual one is new, and is not looked for in `Requests`.
+//! Identifies requests that were certainly never applied, so the usual new one needs no lookup in `Requests`.
 //!
-//! Kept in memory beside the tables, never part of them, and exact: what cannot be told from here is looked for. A session numbers its
-//! requests upwards, so that what is remembered of each is where its rows in `Requests` end and which of the last numbers have one.
+//! Kept in memory, never in the tables, and exact: an undecided request is looked up. A session numbers its
+//! requests in ascending order, so it is enough to store where its rows in `Requests` end and which of the
+//! latest numbers have a row.
 //!
-//! Invariant: of a session's epoch, every row of `Requests` from `from` on is in `applied`.
+//! Invariant: for a session's epoch, every row of `Requests` at or after `from` is in `applied`.
 
 use crate::tables;
 use ashlar_kv::{Direction, KeyRange, KvError, KvRead, Table};

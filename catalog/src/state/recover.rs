@@ -1,8 +1,8 @@
-//! A group that begins anew from the tables of one replica: its majority is lost, or the tables come from a backup.
+//! Recovers a group from the tables of one replica, after the loss of its majority or from a backup.
 //!
-//! Numbers that the group gave out since those tables were written may be known to clients, drives and other groups. So every
-//! counter goes on further than it can have come, and requests of before have expired. A mark tells later sweeps that shards which nobody names
-//! may belong to what was lost.
+//! Numbers that the group issued after those tables were written may be known to clients, drives and other
+//! groups. So every counter jumps past any value it can have reached, and earlier requests expire. A mark
+//! warns later sweeps that orphan shards may belong to the lost metadata.
 
 use super::{
     StateError, StateMachine,
@@ -43,7 +43,7 @@ impl Default for Restart {
 }
 
 impl StateMachine {
-    /// Goes on at `position`, durably.
+    /// Recovers the group at `position` and persists the result.
     pub fn recover_group(&self, position: &[u8], restart: Restart) -> Result<(), StateError> {
         self.change(|cached, recent| {
             let mut apply = Apply::new(self.group, Overlay::new(&*self.kv, &self.gaps), cached, recent);
@@ -53,7 +53,7 @@ impl StateMachine {
             apply.end_archive();
             apply.open_gap()?;
             apply.suspend_shares(&restart.split)?;
-            // The group reaches the level of its map a moment after the map, and a backup may lie in between.
+            // The group reaches its map's level shortly after the map, and a backup may be taken in between.
             let level =
                 restart.map.as_ref().map_or(0, |map| map.feature_level).max(cached.group.feature_level);
             for (name, value) in restart.settings.iter().filter(|_| Feature::Settings.is_enabled_at(level)) {

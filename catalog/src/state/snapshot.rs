@@ -1,6 +1,6 @@
-//! The state at one log index, read piece by piece while the group goes on. `install` describes the pieces.
+//! The state at one log index, read in pieces while the group keeps running. `install` describes the pieces.
 //!
-//! Each piece is read from the tables as they are then, and corrected with the old values from `undo`.
+//! Each piece is read from the current tables and corrected with the old values from `undo`.
 
 use super::{
     StateError, StateMachine,

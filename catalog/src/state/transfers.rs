@@ -1,13 +1,17 @@
-//! Transfers: the bytes of a version move to the profile of its new storage class, or are copied out of an archive for some days.
+//! Transfers: a version's bytes move to the profile of its new storage class, or are copied out of an archive
+//! for some days.
 //!
-//! The apply that makes a transfer necessary writes its row in `Due`. A row only says where to look: the version decides what is
-//! done, so a row of a version that is gone, or of a restore that was prolonged, is removed without effect. Bytes move an entry of
-//! the manifest at a time, so that the version is whole between any two commands and a new leader goes on where the last one was.
+//! The apply that requires a transfer writes its row in `Due`. A row is only a pointer: the version decides
+//! what is done, so a row for a deleted version or an extended restore is removed without effect. Bytes move
+//! one manifest entry at a time, so the version is complete between any two commands and a new leader resumes
+//! where the last one stopped.
 //!
 //! Invariants (`verify` checks them in tests):
-//!  - a version has restored copies only while it is being restored, or is; then it has a row, and once restored a copy of every blob;
-//!  - a blob that a transition or `restripe` replaces stays as a former copy, with a row of the transition or of its release;
-//!  - copies are named like other blobs, so that repair and moves take care of them.
+//!  - a version has restored copies only while it is being restored or is restored; it then has a row and,
+//!    once restored, a copy of every blob;
+//!  - a blob that a transition or `restripe` replaces stays as a former copy, with a row for the transition
+//!    or for its release;
+//!  - copies are referenced like other blobs, so that repair and moves cover them.
 
 use super::{
     StateError,

@@ -113,7 +113,7 @@ impl Scan for Mutex<Undo> {
                 undo.keep(place, kv.get(change.table, &change.key)?.as_deref());
             }
         }
-        // The group goes on without the snapshot.
+        // An error fails only the snapshot; the group continues.
         if let Err(error) = undo.spill_if_full() {
             undo.fail(format!("cannot write to a temporary file in the metadata directory: {error}"));
         }
@@ -179,7 +179,7 @@ impl OldValues {
         Ok(oldest.or(self.newest.remove(place)).flatten())
     }
 
-    /// Verifies an entry, returns its value, and goes on to the next one of its run.
+    /// Verifies an entry, returns its value, and advances to the next entry of its run.
     fn pass(&mut self, offset: u64, head: &Head) -> io::Result<Option<Bytes>> {
         let entry = self.read(offset, head.len)?;
         let (_, key_len, value_len) = decode_head(&entry)?;

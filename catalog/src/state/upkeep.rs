@@ -26,7 +26,7 @@ const PAGE_LOOKS: usize = 10_000;
 const COUNTED_MAX: usize = 10_000;
 
 impl Reader<'_> {
-    /// Goes on over pages in which all is held.
+    /// Continues past pages whose rows are all held.
     pub(super) fn garbage(&self, before: Timestamp, limit: u32) -> Result<Vec<GarbageRow>, StateError> {
         let limit = rows_max(limit);
         let mut rows = Vec::new();

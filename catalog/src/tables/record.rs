@@ -141,7 +141,8 @@ pub struct UploadRecord {
     pub kept: Extensions,
 }
 
-/// Tag of the field of a [`GroupRecord`] of a group that began anew; the last lost node and drive, 4 bytes each, little-endian.
+/// Tag of the [`GroupRecord`] field of a recovered group: the last lost node and drive numbers, 4 bytes each,
+/// little-endian.
 const BEGUN_ANEW: u32 = 1;
 
 /// Tag of the field of an [`UploadRecord`] with the id of the user who began it.

@@ -147,7 +147,7 @@ impl Apply<'_> {
                 let unsent = self
                     .delivery(bucket, id, version)?
                     .filter(|delivery| !delivery.is_sent && !delivery.is_skipped());
-                // A write from before the version was queued again may lie below a late one.
+                // A write sent before the version was requeued may be hidden by a late write.
                 if let Some((delivery, row)) = unsent.zip(row.as_ref())
                     && (delivery.revision == *revision || row.kind != PendingKind::Resent)
                 {

@@ -18,7 +18,8 @@ use ashlar_types::{
 };
 
 impl Apply<'_> {
-    /// Offers the current version to the paired site. If the delete does not cross, a copy of it goes on top there.
+    /// Queues the current version for the paired site. If deletes are not replicated, a copy of it becomes
+    /// the current version there.
     pub(in crate::state) fn queue_undeleted(&mut self, place: &KeyContext<'_>) -> Applied<()> {
         let (bucket, rules) = (place.bucket, self.replication_rules(place.bucket)?);
         let Some(rule) = rules.pair().filter(|_| !place.is_of_pair()) else { return Ok(()) };

@@ -394,7 +394,7 @@ fn listings_of_an_unknown_bucket_say_so() {
     assert_eq!(group.query(Query::Uploads { bucket: BUCKET, query }), Answer::NoSuchBucket);
 }
 
-/// A store whose scans fail the test: what was deleted lies in the way of each.
+/// A store whose scans fail the test: every scan would have to skip the deleted rows.
 struct NoScan<'a>(&'a dyn ashlar_kv::KvRead);
 
 impl ashlar_kv::KvRead for NoScan<'_> {

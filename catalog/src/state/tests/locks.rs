@@ -134,7 +134,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..40)
 }
 
-/// The rules in words: a hold holds until it is lifted; COMPLIANCE until its time; GOVERNANCE too, but for whoever may end it.
+/// A legal hold lasts until lifted; COMPLIANCE until its date; GOVERNANCE too, unless the caller bypasses it.
 fn is_held(lock: &Lock, now: u64, bypass: Bypass) -> bool {
     let kept = match lock.retention {
         Some(Retention { mode: LockMode::Compliance, until }) => now < until.0,

@@ -269,7 +269,7 @@ impl Model {
         object.blobs.extend(blobs);
     }
 
-    /// A new latest version; `shown` is what the writer was told.
+    /// Adds a latest version; `shown` is the id returned to the writer.
     fn push(&mut self, key: &'static str, shown: Option<VersionId>, object: Option<Object>) {
         let id = match self.versioning {
             Versioning::Enabled => {

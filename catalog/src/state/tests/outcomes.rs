@@ -54,7 +54,7 @@ struct Sent {
     outcome: Outcome,
 }
 
-/// A replica, the log it can be brought up to date from, and what clients were told.
+/// A replica, the log it can catch up from, and the outcomes returned to clients.
 struct Replica {
     kv: MemKv,
     state: StateMachine,
@@ -191,7 +191,7 @@ impl Replica {
         rows
     }
 
-    /// Each put that was told to be done is there once, and no other is; outcomes below the floor do not pile up.
+    /// Each acknowledged put exists once, and no other does; outcomes below the floor do not accumulate.
     fn check(&self) {
         let query = VersionQuery { max_entries: 1000, ..VersionQuery::default() };
         let Answer::Versions(page) = self.state.query(&Query::Versions { bucket: BUCKET, query }).unwrap()
@@ -301,7 +301,7 @@ fn a_refusal_is_remembered_like_any_outcome() {
     replica.step(&Step::New { kind: Kind::Put, key: 0, age: 0 });
     replica.step(&Step::New { kind: Kind::PutIfAbsent, key: 0, age: 0 });
     assert_eq!(replica.sent[1].outcome, Err(Refusal::PreconditionFailed));
-    // By now it would succeed; but its client was told that it had not.
+    // The retry would now succeed, but its client has already received a failure.
     replica.step(&Step::New { kind: Kind::Delete, key: 0, age: 0 });
     replica.step(&Step::Again { which: 1 });
     assert_eq!(replica.state.group_state().write_epoch, WriteEpoch(0));

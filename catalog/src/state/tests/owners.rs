@@ -103,7 +103,7 @@ fn below_the_level_nothing_is_asked_of_owners() {
     make(&mut group, "me").unwrap();
     assert_eq!(delete(&mut group, "me"), Ok(Done::Nothing));
     raise(&mut group, Feature::BucketOwners.level());
-    // Whoever gets the id has the bucket again, and keeps it.
+    // A new user with the same id owns the bucket and keeps it.
     make(&mut group, "me").unwrap();
     assert_eq!(reserve(&mut group, "first", "me"), Ok(bucket));
     assert_eq!(delete(&mut group, "me"), Err(Refusal::OwnsBucket { bucket: name("first") }));

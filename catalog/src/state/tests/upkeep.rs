@@ -234,7 +234,7 @@ fn rows_from_before_the_level_are_counted_step_by_step() {
     group.raise();
     let mut last = group.work();
     assert!(!last.exact && last.missing_slots < 12, "{last:?}");
-    // Nothing is crowded; the walk ends first, and steps go on until all is counted.
+    // Nothing is crowded; the walk ends first, and steps continue until everything is counted.
     while !last.exact {
         let Answer::Walk(WalkState { walk, .. }) = group.query(Query::Walk) else { panic!("no walk answer") };
         let step = WalkReverse { crowded: vec![], from: walk, to: Walk::Ended };

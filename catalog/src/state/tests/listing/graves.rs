@@ -1,4 +1,4 @@
-//! Removed rows that lie in the way of a listing, as those of an engine do until it compacts them.
+//! Removed rows that a listing has to skip, like an engine's tombstones before compaction.
 
 use super::{BUCKET, text};
 use crate::tables;
@@ -79,7 +79,7 @@ impl KvRead for Graves<'_> {
                     return ControlFlow::Break(());
                 }
             }
-            // A row that was made again.
+            // A row that was recreated.
             graves.next_if_eq(&key);
             let flow = visit(key, value);
             stopped = flow.is_break();
