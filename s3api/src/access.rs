@@ -1,18 +1,18 @@
-//! Who may do what. Deny by default.
+//! Authorisation. Denies by default.
 //!
-//! One pure function joins what decides about a request: policies of the user, the bucket's policy, ownership, ACLs and
-//! the block of public access. It is asked before a byte of the body is read and before any condition is looked at, so
-//! that a refusal says nothing about what exists inside.
+//! One pure function combines everything that decides a request: user policies, the bucket policy, ownership,
+//! ACLs and the public access block. It runs before the body is read and before any condition is evaluated,
+//! so that a refusal reveals nothing about the bucket's contents.
 //!
 //! The order:
-//!  1. a Deny in any policy ends it, but for the bucket owner's right to mend the bucket's policy;
-//!  2. an Allow in a user's policy, or in the bucket's, is enough;
-//!  3. who has no policy may do everything with what it owns; what policies say takes the place of that;
-//!  4. whoever began an upload may list its parts and abort it;
-//!  5. what an ACL grants, where ACLs are in force;
-//!  6. whatever allows it, each policy of a session or service account must allow it too.
+//!  1. a Deny in any policy is final, except for the bucket owner's right to fix the bucket policy;
+//!  2. an Allow in a user policy or the bucket policy is enough;
+//!  3. a user without policies may do everything with what they own; policies replace that default;
+//!  4. the initiator of an upload may list its parts and abort it;
+//!  5. ACL grants apply where ACLs are enabled;
+//!  6. in every case, each policy of a session or service account must also allow the request.
 //!
-//! In the past of a bucket no ACL is in force, and `past` has to allow the request too.
+//! ACLs do not apply to a bucket's past, and `past` must also allow the request.
 
 mod context;
 mod indirect;
@@ -76,7 +76,7 @@ impl Bucket {
 pub(crate) struct Right {
     /// What policies have to allow.
     pub(crate) action: Action,
-    /// Whoever may do this because of ownership or an ACL may do `action` as a part of it.
+    /// A caller allowed this action by ownership or an ACL may also do `action` as part of it.
     pub(crate) as_part_of: Action,
 }
 
@@ -131,7 +131,7 @@ pub(crate) fn check_expected_owner(expected: Option<&str>, bucket: &BucketInfo) 
     }
 }
 
-/// Whoever is not the owner of a bucket whose requesters pay has to say that he would
+/// In a Requester Pays bucket, every caller but the owner must agree to pay
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/RequesterPaysBuckets.html>).
 pub(crate) fn check_payer(bucket: &Bucket, identity: &Identity, headers: &HeaderMap) -> S3Result<()> {
     let is_owner = !identity.is_anonymous() && identity.user.id == bucket.info.owner;
@@ -212,7 +212,7 @@ impl Request<'_> {
         }
     }
 
-    /// To read the object's tags, which whoever owns it or has it by an ACL may do as a part of reading it.
+    /// The right to read the object's tags. Read access through ownership or an ACL includes it.
     pub(crate) fn to_read_tags(&self) -> Right {
         match self.version {
             None => Right { action: Action::GetObjectTagging, as_part_of: Action::GetObject },
@@ -343,7 +343,7 @@ impl Request<'_> {
             return Verdict { denied: Known::Yes, allowed: Known::No };
         };
         let verdict = policy.evaluate(question);
-        // Whoever could replace the policy could take all that the bucket has.
+        // A caller who could replace the policy could take over the whole bucket.
         let is_the_owners = action.mends_the_policy() && !self.owns_bucket();
         let blocked = is_the_owners
             || action.needs_a_signature() && self.identity.is_anonymous()
@@ -384,7 +384,7 @@ impl Request<'_> {
             && self.bucket.is_some_and(|bucket| bucket.info.owner == self.identity.user.id)
     }
 
-    /// The right of whoever owns what the action is about.
+    /// The right that comes from owning the action's resource.
     fn owns(&self, action: Action, object: Option<&VersionInfo>) -> Known {
         if !self.has_default_rights() {
             return Known::No;
@@ -428,7 +428,7 @@ impl Request<'_> {
         }
     }
 
-    /// Who may write into a bucket makes new objects; what is there belongs to whoever wrote it
+    /// Write access to a bucket allows creating objects; an existing object belongs to its writer
     /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/acl-overview.html#permissions>).
     fn may_replace(&self, action: Action, object: Option<&VersionInfo>) -> Known {
         if action.is_the_initiators() {
@@ -455,7 +455,7 @@ impl Request<'_> {
         })
     }
 
-    /// Whether it may be told that a key is not there: whoever may list keys under a prefix sees that too.
+    /// Whether the caller may learn that a key is missing: listing its prefix would reveal that too.
     pub(crate) fn may_list(&self) -> bool {
         let Some(bucket) = self.bucket else { return false };
         let resource = format!("arn:aws:s3:::{}", bucket.info.name);
@@ -491,7 +491,7 @@ impl Permit {
         Self { judged_by: Some(object.uid), is_provisional: true }
     }
 
-    /// For requests that need none: each outcome is decided on its own, or nothing is told.
+    /// For requests that need no permit: each outcome is authorised separately, or nothing is revealed.
     pub(crate) fn of_nothing() -> Self {
         Self { judged_by: None, is_provisional: true }
     }

@@ -62,7 +62,7 @@ pub(crate) struct AccessRecord {
     /// Of the monotonic clock.
     started: Duration,
     status: u16,
-    /// The request's, until the response begins: a client that goes away before is told of with what it sent.
+    /// The request body, until the response begins: an earlier disconnect is logged with the bytes received.
     body: Option<Incoming>,
     received_bytes: u64,
     sent_bytes: u64,
@@ -108,7 +108,7 @@ impl AccessRecord {
         }
     }
 
-    /// Has the access log told of the request as well, if there is one.
+    /// Also records the request in the access log, if there is one.
     pub(crate) fn write_to(&mut self, log: Option<&AccessLog>, parts: &Parts) {
         let Some(log) = log else { return };
         let asked = Asked {
@@ -121,7 +121,7 @@ impl AccessRecord {
         self.asked = Some(Box::new((log.clone(), asked)));
     }
 
-    /// Has the log of the bucket told of the request, once it has ended.
+    /// Records the request in the bucket's log once it has ended.
     pub(crate) fn log_for_owner(
         &mut self,
         log: &BucketLog,

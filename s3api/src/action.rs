@@ -187,7 +187,7 @@ impl Action {
         }
     }
 
-    /// What whoever began an upload may do with it
+    /// Whether an upload's initiator may do this to it
     /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/mpuoverview.html#mpuAndPermissions>).
     pub(crate) fn is_the_initiators(self) -> bool {
         matches!(self, Self::AbortMultipartUpload | Self::ListMultipartUploadParts)

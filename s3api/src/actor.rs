@@ -11,7 +11,7 @@ pub async fn acting<F: Future>(who: &str, work: F) -> F::Output {
     ACTOR.scope(Arc::from(who), work).await
 }
 
-/// `None`: the node does it unasked.
+/// `None`: the node acts automatically.
 pub fn actor() -> Option<Arc<str>> {
     ACTOR.try_with(Arc::clone).ok()
 }

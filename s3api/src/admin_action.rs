@@ -1,7 +1,7 @@
-//! The actions of administration as policies of users name them: `admin:` and the method.
+//! Admin actions as user policies name them: `admin:` and the method.
 //!
-//! Policies that were written for S3 must not come to give more: only patterns that begin with the prefix are about these
-//! actions. `*` and `NotAction` go on meaning those of S3.
+//! Policies written for S3 must not gain rights: only patterns that begin with the prefix match these
+//! actions. `*` and `NotAction` still cover only S3 actions.
 
 use ashlar_proto::admin::{METHODS, Method};
 

@@ -275,7 +275,7 @@ impl Shared {
             // Each key is decided on by itself.
             (Operation::DeleteObjects, ..) if request.may_delete_something() => Ok(Permit::of_nothing()),
             (_, Some(bucket), Some(key)) => {
-                // Before the version is read: who may do nothing is not told what is wrong with it.
+                // Authorise before parsing the version: a caller without rights gets no error about it.
                 match request.permit(&rights, None) {
                     Ok(Some(permit)) => return Ok(permit),
                     Ok(None) => {}
@@ -453,7 +453,7 @@ impl Shared {
     }
 }
 
-/// Whether a key is there is told only to those who may list.
+/// Only callers who may list learn whether a key exists.
 fn hide(request: &Request<'_>, wanted: &Wanted<'_>, error: ObjectError) -> S3Error {
     if tells_of_keys(&error) && !request.may_list() {
         return crate::error::hidden();

@@ -97,7 +97,7 @@ impl Default for AuthConfig {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Version2 {
     Nowhere,
-    /// Where boto3 uses it unless told otherwise.
+    /// Where boto3 uses it by default.
     #[default]
     UrlsAndForms,
     /// In headers too: for old clients only.

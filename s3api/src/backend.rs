@@ -1,13 +1,13 @@
-//! The object service as the S3 front end sees it. `s3api` owns these traits, `node` implements them; nothing here
-//! knows shards, drives or groups.
+//! The object service as the S3 front end sees it. `s3api` defines these traits and `node` implements them;
+//! nothing here knows about shards, drives or groups.
 //!
-//! Every call is made after authentication and authorisation. Dropping a future abandons the request: a write whose
-//! future is dropped leaves nothing visible unless its commit was already under way.
+//! Every call follows authentication and authorisation. Dropping a future abandons the request: a dropped
+//! write leaves nothing visible unless its commit was already in progress.
 //!
-//! A request is judged for one bucket, and everything that is done for it names that bucket by what
-//! [`Buckets::bucket`] answered then. If the bucket is gone, the answer is `NoSuchBucket`, whoever has its name now. A
-//! service that may name buckets from an aged copy answers `BucketBusy` while the name has another one: only a new request
-//! can be judged for that.
+//! A request is authorised for one bucket, and all its calls identify that bucket by what [`Buckets::bucket`]
+//! returned then. If the bucket was deleted, the answer is `NoSuchBucket`, even if its name was reused. A
+//! service that may resolve names from a stale copy answers `BucketBusy` while the name belongs to another
+//! bucket: only a new request can be authorised for that one.
 
 use crate::{
     health::{Check, Question},
@@ -148,7 +148,7 @@ pub trait Buckets: Send + Sync + 'static {
     /// What was set for a bucket, at its revision or a later one. Only asked where [`BucketInfo::settings`] is not 0.
     async fn settings(&self, bucket: &BucketInfo) -> Result<BucketSettings, ObjectError>;
 
-    /// Replaces or removes a document of [`BucketSettings`]. Whoever asks this service afterwards finds it in force.
+    /// Replaces or removes a document of [`BucketSettings`]. Later calls to this service see the change.
     async fn set_document(
         &self,
         bucket: &BucketInfo,

@@ -1,11 +1,11 @@
-//! Request bodies: from what the connection delivers to what the client meant.
+//! Request bodies: decodes the bytes of the connection into the client's payload.
 //!
-//! Owns transfer decoding (plain and `aws-chunked`, signed, unsigned, with trailers), the declared length, the body's
-//! SHA-256 and the idle limit. Does not compute checksums of objects: those are the data path's.
-//! Invariants:
-//!  - a stream ends without an error only if the whole body was received, has the declared length and matches every
-//!    signature and digest that its [`PayloadMode`] promises; so whoever reads it acts only after its end;
-//!  - bytes are passed on before that, as slices of what was received: memory does not grow with the body.
+//! Handles transfer decoding (plain and `aws-chunked`, signed, unsigned, with trailers), the declared length,
+//! the body's SHA-256 and the idle limit. Object checksums are left to the data path. Invariants:
+//!  - a stream ends without an error only if the whole body was received, has the declared length and matches
+//!    every signature and digest that its [`PayloadMode`] promises; so the reader must act only after it
+//!    ends;
+//!  - bytes are passed on before that, as slices of the received data: memory does not grow with the body.
 
 mod chunked;
 mod framing;

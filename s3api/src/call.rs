@@ -212,7 +212,7 @@ impl Call<'_> {
         })
     }
 
-    /// Refuses to go on with another version than the one that the permit was given for, unless it is allowed too.
+    /// Refuses a version other than the one the permit was issued for, unless it is also allowed.
     pub(crate) fn judge(&self, found: &VersionInfo) -> S3Result<()> {
         if self.permit.judged_by.is_none_or(|judged| judged == found.uid) {
             return Ok(());
@@ -261,7 +261,7 @@ impl Call<'_> {
         source
     }
 
-    /// A refusal that concerns the resource's key. Who may not list the bucket is not told whether a key is there.
+    /// An error about the resource's key. Only callers who may list the bucket learn whether a key exists.
     pub(crate) fn about_key(&self, error: ObjectError) -> S3Error {
         if tells_of_keys(&error) && !self.request(RequestTags::InHeaders).may_list() {
             return crate::error::hidden();

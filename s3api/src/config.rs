@@ -88,7 +88,7 @@ pub struct ConnectionLimits {
     pub head_time_max: Duration,
     /// A response of which the client takes no byte for this long is given up.
     pub write_idle_max: Duration,
-    /// How long requests in flight may go on after the shutdown began.
+    /// How long requests in flight may continue after shutdown begins.
     pub shutdown_time_max: Duration,
 }
 

@@ -86,7 +86,7 @@ pub enum ResponseError {
     Short { missing: u64 },
     #[error("the object is longer than announced")]
     Long,
-    /// Of HTTP/2, where other responses go on.
+    /// HTTP/2 only; other responses continue.
     #[error("timed out waiting for the client to read the response")]
     NotTaken,
 }

@@ -96,8 +96,8 @@ static CREATE_BUCKET: Schema = Schema::elements(
     "CreateBucketConfiguration",
     &[
         Schema::text("LocationConstraint"),
-        // Where the bytes of a directory bucket lie, and how often: here the cluster decides. What only such buckets can do
-        // is refused where it is asked for.
+        // Location and redundancy of a directory bucket: here the cluster decides both. Features specific to
+        // such buckets are refused when requested.
         Schema::elements("Location", &[Schema::idle("Name"), Schema::idle("Type")]),
         Schema::elements("Bucket", &[Schema::idle("DataRedundancy"), Schema::idle("Type")]),
         Schema::elements("Tags", TAGS),

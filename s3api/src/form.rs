@@ -1,18 +1,19 @@
-//! POST forms: an upload as a browser sends it, fields first, then the file
+//! POST forms: a browser upload, with the fields first and then the file
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-HTTPPOSTForms.html>).
 //!
-//! Owns the reading of `multipart/form-data`, the policy that a form comes with, and what fields mean as headers. Does
-//! not store anything. The steps of PostObject:
-//!  1. [`crate::body::decode`] makes a stream of the request's body, [`Form::read`] reads the fields in front of the file;
-//!  2. [`crate::auth::verify_form`] finds out who signed the form, and holds it against its policy;
-//!  3. that identity, not the one of the request's head, is asked for its right to put [`Form::key`] into the bucket;
-//!  4. [`headers`] are read as those of a PutObject, and [`FormFile::body`] is the object's bytes.
+//! Handles `multipart/form-data` parsing, the form's policy, and the mapping of fields to headers. Stores
+//! nothing. The steps of PostObject:
+//!  1. [`crate::body::decode`] turns the body into a stream, and [`Form::read`] reads the fields before the
+//!     file;
+//!  2. [`crate::auth::verify_form`] identifies the signer and checks the form against its policy;
+//!  3. that identity, not the one in the request head, needs the right to put [`Form::key`] into the bucket;
+//!  4. [`headers`] are read like those of a PutObject, and [`FormFile::body`] is the object's bytes.
 //!     `success_action_redirect`, `success_action_status` and `x-minio-fanout-list` are read from the fields.
 //!
 //! Invariants:
-//!  - the file's stream ends without an error only if the whole form was received and the file has a size that the policy
-//!    allows; so whoever reads it acts only after its end;
-//!  - the file's bytes are passed on as slices of what was received; only fields are collected, up to a limit.
+//!  - the file's stream ends without an error only if the whole form was received and the policy allows the
+//!    file's size; so the reader must act only after it ends;
+//!  - the file's bytes are passed on as slices of the received data; only fields are buffered, up to a limit.
 
 mod delimiter;
 pub(crate) mod fan_out_list;

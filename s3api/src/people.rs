@@ -3,7 +3,7 @@
 use crate::xml::XmlWriter;
 use std::collections::BTreeMap;
 
-/// Display names by id. Whoever is not in it is shown by the id.
+/// Display names by id. A user without an entry is shown by id.
 #[derive(Debug, Default)]
 pub(crate) struct People(BTreeMap<String, String>);
 

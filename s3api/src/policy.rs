@@ -38,7 +38,7 @@ pub use crate::table::POLICY_LEN_MAX;
 pub enum PolicyOf<'a> {
     /// Statements name principals, and resources of this bucket only.
     Bucket(&'a str),
-    /// Statements name no principals: they are about whoever has the policy.
+    /// Statements name no principals: they apply to the policy's holder.
     User,
 }
 

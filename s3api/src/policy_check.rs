@@ -1,11 +1,12 @@
-//! Which stored policies decide otherwise than in older builds, and which would be refused if they were put today.
+//! Finds stored policies that decide differently than in older builds, or that would be refused if put today.
 //!
-//! Older builds let requests in by mistake, and policies that were put there go on with their corrected meaning. Whoever
-//! upgrades has to learn what changes for his users. So for each statement requests are made that it is about, as a
-//! sender would make them, and decided twice: by the old rules (`before`) and by `access`. Pure.
+//! Older builds allowed some requests by mistake, and policies stored by them remain in force with the
+//! corrected meaning. An operator who upgrades needs to know what changes for users. So realistic matching
+//! requests are generated for each statement and evaluated twice: by the old rules (`before`) and by
+//! `access`. Pure.
 //!
-//! A request that differs is the matter of a statement if that statement took part in the decision, then or now. The reason
-//! is found by correcting one thing after the other until the decision turns.
+//! A changed decision is attributed to a statement that took part in it, then or now. The reason is found by
+//! applying one correction at a time until the decision flips.
 
 mod before;
 mod example;
@@ -150,7 +151,7 @@ impl fmt::Display for Reason {
 }
 
 impl Reason {
-    /// What is told once for a statement, whatever the action.
+    /// Whether `told` covers this reason: each is reported once per statement, whatever the action.
     fn is_told_by(&self, told: &Self) -> bool {
         match (self, told) {
             (Self::KeyHasNoValue { key, .. }, Self::KeyHasNoValue { key: told, .. }) => key == told,
@@ -230,7 +231,7 @@ fn refusals(policy: usize, text: &str, of: PolicyOf<'_>) -> Vec<Finding> {
     let json = serde_json::from_str(text).unwrap_or(Value::Null);
     let alone = each_statement(&json).into_iter().enumerate().filter_map(|(at, statement)| {
         let mut unnamed = statement.clone();
-        // The name of the statement is told beside the reason.
+        // The statement's name is reported separately from the reason.
         unnamed.as_object_mut()?.remove("Sid");
         let error = Policy::accept(&document(json.get("Version"), &unnamed), of).err()?;
         let reason = Reason::Refused(error.to_string());

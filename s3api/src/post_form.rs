@@ -34,7 +34,7 @@ impl Shared {
         body: Incoming,
         (logged, request_id): (&OnceLock<Box<Logged>>, &str),
     ) -> S3Result<Answer> {
-        // The bucket is looked at before bytes are taken, and nothing about it is told that its name does not tell.
+        // The bucket is looked up before the body is read; this reveals no more than its name alone would.
         let place = self.place(bucket).await?;
         let headers = routed.headers.as_ref().unwrap_or(&parts.headers);
         check_expected_owner(text(headers, "x-amz-expected-bucket-owner")?, &place.info)?;

@@ -28,7 +28,7 @@ pub struct ResponseBody {
 
 struct Source {
     content: Content,
-    /// `None`: the request is not told of.
+    /// `None`: the request is not logged.
     record: Option<AccessRecord>,
 }
 

@@ -184,7 +184,7 @@ impl S3Service {
             opening::open(stream, tls).await
         };
         let opened = tokio::select! {
-            // Bytes that have arrived go first: whoever sent them gets an answer.
+            // Received bytes take priority, so that their sender gets a response.
             biased;
             opened = clock.timeout(limits.head_time_max, opening) => opened,
             () = stopped => return,

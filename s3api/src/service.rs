@@ -268,7 +268,7 @@ impl S3Service {
             }
             routed => routed,
         };
-        // Before anything else: who asks for nonsense is not told about it before it is known who asks.
+        // Authenticate first: an invalid request gets its error only once the caller is known.
         let verified = self.verified(parts, routed).await?;
         access_log::signed_by(parts, verified.identity());
         let (routed, identity, payload) = verified.into_parts();

@@ -94,7 +94,7 @@ const CONFIG: BodyKind = BodyKind::Document { len_max: 64 << 10 };
 const RULES: BodyKind = BodyKind::Document { len_max: 256 << 10 };
 /// 1000 keys of 1024 bytes, or 10,000 parts.
 const LIST: BodyKind = BodyKind::Document { len_max: 2 << 20 };
-/// With room for what is wrong with it to be told.
+/// Leaves room to read an oversized policy and report what is wrong with it.
 const POLICY: BodyKind = BodyKind::Document { len_max: 2 * POLICY_LEN_MAX };
 
 const READ_PARAMETERS: &[&str] = &[

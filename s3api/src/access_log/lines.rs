@@ -1,6 +1,6 @@
-//! The way of finished lines from the requests to whoever writes them down.
+//! The queue of finished lines from requests to the log writer.
 //!
-//! Requests never wait for it: a line that finds no room is dropped and counted.
+//! Requests never wait for it: when it is full, a line is dropped and counted.
 
 use super::line::{AccessLogFormat, Line};
 use crate::metrics;

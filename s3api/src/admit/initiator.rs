@@ -4,8 +4,8 @@ use crate::{access::Request, error::S3Result, shared::Shared};
 use ashlar_types::ObjectError;
 
 impl Shared {
-    /// Asked only where nothing else lets the sender in, and only for what it would change. Whoever did not begin the
-    /// upload is not told by it whether there is one.
+    /// Called only when nothing else authorises the sender, and only looks up the upload if that could change
+    /// the decision. Other callers do not learn whether the upload exists.
     pub(super) async fn is_initiator(&self, request: &Request<'_>) -> S3Result<bool> {
         let (Some(bucket), Some(key)) = (request.bucket, request.key) else { return Ok(false) };
         if request.identity.is_anonymous() || !request.operation.row().action.is_the_initiators() {

@@ -5,7 +5,7 @@ use crate::error::{ErrorCode, S3Error, S3Result};
 use ashlar_types::service::User;
 use http::{Method, request::Parts};
 
-/// The user that S3 puts in the place of whoever did not say who they are.
+/// The user id that S3 assigns to unauthenticated requests.
 pub const ANONYMOUS_USER_ID: &str = "65a011a29cdf8ec533ec3d1ccaae921c";
 
 impl Identity {
@@ -28,7 +28,7 @@ impl Identity {
     }
 }
 
-/// Whoever may read an object may not decide as what it is served: a link to a public picture would become a page.
+/// Anonymous readers may not override response headers: a link to a public image could become a web page.
 pub(super) fn refuse_response_headers(parts: &Parts) -> S3Result<()> {
     if !matches!(parts.method, Method::GET | Method::HEAD) {
         return Ok(());

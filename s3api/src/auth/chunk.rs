@@ -30,7 +30,8 @@ impl ChunkSigner {
         self.advance("AWS4-HMAC-SHA256-TRAILER", &hex::encode(digest))
     }
 
-    /// Whether `signature` is that of the next chunk. The chain goes on either way; it is of no use after a mismatch.
+    /// Whether `signature` matches the next chunk. The chain advances either way; a mismatch makes it
+    /// unusable.
     #[must_use]
     pub fn verify_chunk(&mut self, digest: &[u8; 32], signature: &[u8; 32]) -> bool {
         self.sign_chunk(digest).ct_eq(signature).into()

@@ -21,12 +21,12 @@ const FIELDS_OF_VERSION_4: [&str; 4] =
     ["x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature"];
 const FIELDS_OF_VERSION_2: [&str; 2] = ["awsaccesskeyid", "signature"];
 
-/// Authenticates a form for `bucket` by its fields, and holds it against its policy: what is returned may be stored as
-/// far as its signer is concerned. The size that the policy allows bounds the file's stream, which fails with
-/// `BodyError::TooLarge` or `BodyError::TooSmall`; so whoever reads it acts only after its end, as with any body. A
-/// form without policy and signature is anonymous.
+/// Authenticates a form for `bucket` by its fields and checks it against its policy: the signer permits
+/// storing the result. The policy's size range bounds the file's stream, which fails with
+/// `BodyError::TooLarge` or `BodyError::TooSmall`; so the caller must act only after the stream ends, as with
+/// any body. A form without policy and signature is anonymous.
 ///
-/// The payload's mode says nothing: the body was decoded before. Cancel-safe: nothing is changed.
+/// The payload's mode is irrelevant: the body is already decoded. Cancel-safe: nothing is changed.
 pub async fn verify_form(
     mut form: Form,
     bucket: &BucketName,

@@ -131,8 +131,8 @@ impl SigV4Signer {
         Ok(ChunkSigner::new(key, timestamp, scope, signature))
     }
 
-    /// Signs in the query: whoever has the URI (and sends the headers there are now) may send the request for the
-    /// given time.
+    /// Signs in the query: anyone with the URI (and the current headers) may send the request for the given
+    /// time.
     pub fn presign<B>(&self, request: &mut Request<B>, now: Timestamp, expires: Duration) -> S3Result<()> {
         let timestamp = http_date::format_amz(now);
         set_host(request)?;

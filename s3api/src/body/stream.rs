@@ -105,7 +105,7 @@ impl<B: Body<Data = Bytes> + Unpin> Stream for Decoded<B> {
             match &mut this.state {
                 State::Reading => {}
                 State::Ending(last) => {
-                    // What is wrong with earlier bytes is told before what is wrong with later ones.
+                    // Errors in earlier bytes are reported before errors in later ones.
                     let proven = ready!(this.proofs.poll_proven(context));
                     let last = std::mem::replace(last, Ok(None));
                     this.state = State::Over;

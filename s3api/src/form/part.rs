@@ -46,7 +46,7 @@ pub(super) fn parse(text: &[u8]) -> S3Result<PartHead> {
     for line in text.split("\r\n").filter(|line| !line.is_empty()) {
         let (name, value) =
             line.split_once(':').ok_or_else(|| malformed("A part has a malformed header."))?;
-        // A line that goes on with the one before it begins with white space.
+        // A continuation line begins with white space.
         if name.bytes().any(|byte| byte.is_ascii_whitespace()) {
             return Err(malformed("A part has a malformed header."));
         }

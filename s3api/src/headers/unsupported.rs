@@ -1,7 +1,7 @@
-//! Request headers that ask for something which does not exist here yet.
+//! Request headers that ask for an unsupported feature.
 //!
-//! Ignoring them would be a lie: a client that asks for encryption, a lock or a grant relies on it. They are refused
-//! with 501 before anything else is looked at.
+//! Ignoring them would mislead the client: one that asks for encryption or a lock relies on it. They are
+//! refused before authorisation, most with 501.
 
 use crate::{
     condition_key::reads_header,

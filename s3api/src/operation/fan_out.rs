@@ -167,7 +167,7 @@ fn metadata(entry: Entry, of_form: &ObjectMetadata) -> S3Result<ObjectMetadata> 
     Ok(metadata)
 }
 
-/// Of exactly the bytes that were just written, whoever writes the first key meanwhile.
+/// Copies exactly the bytes just written, even if the first key is overwritten meanwhile.
 fn copy(
     call: &Call<'_>,
     first: &ObjectKey,

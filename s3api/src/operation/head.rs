@@ -12,7 +12,7 @@ use ashlar_types::{
 };
 
 pub(super) async fn head(call: &Call<'_>, selection: Selection) -> S3Result<ObjectRead> {
-    // Sizes and checksums are told to those who could read the object; tags and the like are no part of its bytes.
+    // Sizes and checksums require the ability to read the object; tags and the like are not its bytes.
     let key_of_bytes = if matches!(call.operation, Operation::GetObjectAttributes) {
         OpenWith::Request(call.customer_key())
     } else {

@@ -41,7 +41,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     }
     encoding.show(&mut xml);
     xml.element("IsTruncated", page.next.is_some());
-    // Also without a delimiter: a page that the step budget ended may have no last key to go on from.
+    // Also without a delimiter: a page cut short by the step budget may have no last key to continue from.
     xml.optional("NextMarker", page.next.as_deref().map(|next| encoding.encode(next)));
     for info in versions(&page.entries) {
         xml.open("Contents").text("Key", &encoding.encode(info.key.as_str()));

@@ -1,4 +1,4 @@
-//! PostObject: the file of a form becomes an object, and the browser is told where to go.
+//! PostObject: stores a form's file as an object and redirects the browser if requested.
 
 use super::{fan_out, new_object, written};
 use crate::{

@@ -176,7 +176,7 @@ impl Condition {
             }
     }
 
-    /// Whether whoever satisfies it belongs to a few that its author knew.
+    /// Whether only a few callers, known to the author, can satisfy the condition.
     pub(super) fn names_few(&self) -> bool {
         let fixed = |test: &Test| match test {
             Test::Text { pattern, .. } => !pattern.has_wildcards(),

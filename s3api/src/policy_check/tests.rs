@@ -1,4 +1,4 @@
-//! Policies as people write them, and what their authors are told.
+//! Realistic policies and the findings reported for them.
 
 use super::*;
 

@@ -38,7 +38,7 @@ pub struct Terms {
     pub seal: Option<SealWith>,
 }
 
-/// Refuses the time of a version from another store if it lies in the future.
+/// Refuses the time of a version from another store if it is in the future.
 pub fn check_time(time: Timestamp, now: Timestamp) -> S3Result<()> {
     if time <= now.plus(CLOCK_SKEW_MAX) {
         return Ok(());

@@ -144,7 +144,7 @@ async fn rests(
     let end = since + service.shared.config.connections.head_time_max;
     let resting = place.rest(since);
     tokio::select! {
-        // Bytes that have arrived go first: whoever sent them gets an answer.
+        // Received bytes take priority, so that their sender gets a response.
         biased;
         first = stream.fill() => first.is_ok_and(|bytes| !bytes.is_empty()),
         () = stopped(stopping) => false,

@@ -1,9 +1,9 @@
-//! A client's byte stream with bounds on standing still, closed so that the last response arrives.
+//! A client's byte stream with idle timeouts, closed so that the last response arrives.
 //!
-//! Closing a socket that still holds unread bytes makes the system send a reset, and a client that gets one may throw
-//! away the response that explains why its upload was refused. So where a request was left unread, a close first ends
-//! the sending direction, then reads and drops what the client still sends, for as long as it goes on sending: many
-//! clients, and slow ones for a long time, look for an answer only when all of the body is sent.
+//! Closing a socket with unread bytes makes the system send a reset, and the client may then discard the
+//! response that explains why its upload was refused. So if a request was left unread, a close first shuts
+//! down the sending direction, then reads and discards data for as long as the client keeps sending: many
+//! clients check for a response only after sending the whole body, which takes slow ones a long time.
 
 use ashlar_runtime::{Clock, Connection, clock::Sleep};
 use std::{

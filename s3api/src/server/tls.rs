@@ -1,7 +1,7 @@
-//! TLS of the S3 port: which certificate new connections are shown.
+//! TLS on the S3 port: the certificate presented to new connections.
 //!
-//! Owns no files: whoever has them reads a [`ServerCertificate`] from their text and replaces the one in use. Open
-//! connections stay as they are; sessions of the certificate before are not resumed.
+//! Reads no files: the caller parses a [`ServerCertificate`] from their text and replaces the one in use.
+//! Open connections are unaffected; sessions of the previous certificate are not resumed.
 
 use super::read_ahead::ReadAhead;
 use ashlar_runtime::{Clock, sync};
@@ -141,7 +141,7 @@ impl S3Tls {
     }
 }
 
-/// Ages of sessions are told by the clock of the environment.
+/// Session ages are measured with the environment's clock.
 #[derive(Debug)]
 struct Wall(Arc<dyn Clock>);
 

@@ -13,7 +13,7 @@ pub(crate) struct Places {
     budget: ByteBudget,
     /// Counts the requests that wait, and occupy connections meanwhile.
     waiting: Semaphore,
-    /// Set when a request has waited in vain.
+    /// Set when a request's wait times out.
     stalled_until: Mutex<Duration>,
 }
 

@@ -26,7 +26,7 @@ pub(crate) enum Times {
 
 #[derive(Debug)]
 pub(crate) enum Content {
-    /// Read by whoever takes the document.
+    /// Read by the document's consumer.
     Text,
     /// The key of an existing object. It may have characters that XML 1.0 forbids, so it must not go into a stored document.
     Key,

@@ -1,7 +1,7 @@
 //! Bodies in all modes of `x-amz-content-sha256`, most of them `aws-chunked`.
 //!
-//! Signatures of chunks and trailers are made right where they have their place, so that what lies behind them is reached.
-//! A second reader, which knows nothing but where chunks begin, says what an accepted body holds.
+//! Chunk and trailer signatures are corrected in place, so that the code after the signature check is
+//! reached. A second reader, which knows only where chunks begin, determines what an accepted body contains.
 
 use super::{
     text,

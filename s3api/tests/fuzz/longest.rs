@@ -1,5 +1,5 @@
-//! The longest inputs that are read at all, made to be as slow as they can be: whoever may send them may not hold a
-//! processor for longer than it took to send them.
+//! The longest inputs that are read, built to be as slow as possible: a client must not occupy a processor
+//! for longer than it took to send them.
 
 use super::{door::Door, replay::run};
 

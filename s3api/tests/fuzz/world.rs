@@ -131,7 +131,7 @@ impl World {
     }
 }
 
-/// What has to hold of every answer: the model never fails, so whoever answers that it did was led astray by the input.
+/// Invariants of every response. The model never fails, so a server error means the input was mishandled.
 fn judge(reply: &Reply) -> Result<(), String> {
     if reply.status.is_server_error() && reply.status != StatusCode::NOT_IMPLEMENTED {
         return Err(format!("the service failed: {reply:?}"));

@@ -509,7 +509,7 @@ async fn a_user_with_policies_may_do_what_they_say() {
     assert_eq!(client.backend.bucket_count(), 2);
 }
 
-/// Who may read and write but not list is not told which keys are there.
+/// A caller who may read and write but not list does not learn which keys exist.
 #[tokio::test]
 async fn a_key_that_is_not_there_is_refused_to_those_who_may_not_list() {
     let client = Client::with_bucket().await;

@@ -71,7 +71,7 @@ async fn decisions(client: &Client, row: &'static Row, addition: Option<&Additio
             false => ask.signed_by(Other).send().await,
             true => client.send(presigned(ask)).await,
         };
-        // What it asks for does not exist here, whoever asks, or not for this operation.
+        // The requested feature is unsupported for any caller, in general or for this operation.
         let encryption = ["x-amz-server-side-encryption", "x-amz-server-side-encryption-aws-kms-key-id"];
         let asks_to_encrypt = addition.is_some_and(|asked| encryption.contains(&asked.name));
         let is_undone = reply.status == 501 || (reply.status == 400 && asks_to_encrypt);

@@ -110,7 +110,7 @@ async fn root_gets_an_answer_over_tls_or_from_the_same_machine() {
 
 #[tokio::test]
 async fn a_signature_has_to_be_there_and_to_cover_the_body() {
-    // The sender may do everything, so only its signature is at fault.
+    // The sender may do everything, so only its signature can cause the refusal.
     let client = client("main");
     let unsigned = || status(&client).header("host", "localhost").signed_by(Signer::Nobody).request().1;
     let mut without_body = unsigned();

@@ -177,7 +177,7 @@ async fn stalled_uploads_of_one_user_leave_connections_for_another() {
     let server = crowded(20).await;
     let (head, _) = bytes(server.client.put("/bucket/key").body("hello"), "").await;
     let mut stalled = Vec::new();
-    // Sixteen get a place. After one has waited in vain, only two may wait.
+    // Sixteen are admitted. After one wait has timed out, only two may wait.
     for number in 0..30 {
         let mut stream = server.connect().await;
         stream.write_all(&head).await.unwrap();

@@ -14,7 +14,7 @@ async fn send(client: &Client, method: Method, target: &str, document: &str) -> 
     client.ask(method, target).document(document).send().await
 }
 
-/// What is wrong with the document, as the client is told.
+/// The document's error, as reported to the client.
 fn refusal(reply: &Reply) -> (u16, String, String) {
     let status = reply.status.as_u16();
     if reply.body.is_empty() {

@@ -98,7 +98,7 @@ async fn probes_are_answered_while_nothing_else_is_free() {
     let documents = ashlar_runtime::ByteBudget::new(0);
     let server = serve_as(S3Config { connections: limits, documents, ..S3Config::default() }).await;
     let mut stream = server.connect().await;
-    // HTTP/1.0 without a host, as HAProxy asks unless told otherwise.
+    // HTTP/1.0 without a host, as HAProxy sends by default.
     stream.write_all(b"GET /-/health/ready HTTP/1.0\r\n\r\n").await.unwrap();
     assert_eq!(response(&mut stream).await.0, 200);
     let mut stream = server.connect().await;

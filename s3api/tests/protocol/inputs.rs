@@ -98,7 +98,7 @@ async fn outcome(row: &Row, input: Input, sent: Sent) -> Outcome {
         client.put_object(&format!("/bucket/key?partNumber=1&{upload}"), "body").await;
         upload
     };
-    // One becomes the object, so that it has parts to be told of; the other stays.
+    // One upload is completed, so that the object has parts to report; the other stays open.
     let completed = client.post(format!("/bucket/key?{}", upload().await));
     completed.body(body(Operation::CompleteMultipartUpload.row())).ok().await;
     let (target, headers) = selecting(row);

@@ -84,11 +84,11 @@ impl Case {
             right.conditions.iter().copied().filter(|word| !word.starts_with("no ")).collect::<BTreeSet<_>>()
         });
         let sets: BTreeSet<_> = sets.chain([BTreeSet::new()]).collect();
-        // Tags of a copy are the source's unless they are to be replaced, and those of a bucket stand in its document.
-        // A write that looks at no condition refuses one, whoever sends it.
+        // A copy has the source's tags unless they are replaced, and a bucket's tags are in its document. A
+        // write that evaluates no condition refuses one from any sender.
         let means_nothing = |word: &str| match (row.name, word) {
             ("CopyObject" | "CreateBucket", "tags") => true,
-            // As whoever asks is told.
+            // Lock headers that do not apply are likewise refused for any sender.
             (_, "lock" | "retention" | "legal hold") => false,
             (_, "etag") if !matches!(row.method, Method::GET | Method::HEAD) => false,
             _ => !sets.iter().any(|set| set.contains(word)),
@@ -243,7 +243,7 @@ async fn an_operation_is_refused_exactly_where_one_of_its_rights_is_missing() {
     let rights = rights();
     let in_buckets =
         TABLE.iter().filter(|row| !matches!(row.name, "ListBuckets" | "ListenNotification" | "CreateBucket"));
-    // Whoever asks for a browser needs no right.
+    // CORS preflight requests need no right.
     let in_buckets = in_buckets.filter(|row| !row.operation.is_preflight());
     let cases: Vec<Case> = in_buckets.flat_map(|row| Case::all(row, &rights)).collect();
     let actions: BTreeSet<&str> = rights.iter().map(|right| right.action).collect();

@@ -254,7 +254,7 @@ async fn idle_and_stalled_connections_are_closed() {
         stream.read_to_end(&mut all).await.unwrap();
         assert!(!all.starts_with(b"HTTP/1.1 200"));
     }
-    // It was answered before it had sent its body, and may go on.
+    // This client got its response before it had sent its body, and may continue sending.
     drop(stalled);
     server.stop().await;
 }

@@ -115,7 +115,7 @@ async fn a_handshake_that_stalls_is_given_up_and_holds_nobody_up() {
     let (server, _, trusted) = serve().await;
     let mut silent = server.connect().await;
     let mut begun = server.connect().await;
-    // The first bytes of a handshake record that never goes on.
+    // The first bytes of a handshake record that is never completed.
     begun.write_all(&[0x16, 3, 1, 2, 0, 1]).await.unwrap();
     let mut secured = connect(&server, &trusted, &TLS13, &["h2"]).await.unwrap();
     server.client.clock.advance(Duration::from_secs(29)).await;

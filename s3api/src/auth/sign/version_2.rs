@@ -51,8 +51,8 @@ impl SigV2Signer {
         Ok(())
     }
 
-    /// Signs in the query: whoever has the URI (and sends the headers there are now) may send the request up to the end
-    /// of this second.
+    /// Signs in the query: anyone with the URI (and the current headers) may send the request until the end
+    /// of the second `expires`.
     pub fn presign<B>(&self, request: &mut Request<B>, expires: Timestamp) -> S3Result<()> {
         set_host(request)?;
         let expires = expires.seconds().to_string();

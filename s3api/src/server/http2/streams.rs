@@ -1,7 +1,7 @@
-//! The requests of one HTTP/2 connection, watched from outside.
+//! Monitors the requests of one HTTP/2 connection from outside.
 //!
-//! A client may take bytes of one response and leave another standing, for which hyper waits without end. So each
-//! body lies where the connection can take it away: what it holds is free then, and its stream breaks off when the
+//! A client may read one response and leave another stalled, and hyper waits for that forever. So each body
+//! is stored where the connection can drop it: that frees its resources, and its stream is aborted when the
 //! client asks for more.
 
 use crate::{connection::ResponseError, response_body::ResponseBody};
