@@ -58,7 +58,7 @@ struct Inner {
     silent: ReadMostly<BTreeSet<NodeId>>,
 }
 
-/// What earlier replies told about a group.
+/// What is known about a group from earlier replies.
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
     leader: Option<NodeId>,
@@ -69,7 +69,7 @@ struct Known {
     silent_since: Option<Duration>,
 }
 
-/// A write epoch, and when the group last told it.
+/// A write epoch, and when the group last reported it.
 #[derive(Clone, Copy, Debug)]
 struct LastReport {
     epoch: WriteEpoch,
@@ -160,7 +160,7 @@ impl MetadataApi for MetadataClient {
         let inner = Arc::clone(&self.0);
         let ask = AskPropose::new(group, request, command);
         let task = async move {
-            // The caller may have gone; the proposal went on without it.
+            // The caller may be gone; the proposal continues without it.
             let _ = answer.send(inner.ask(group, ask, deadline).await);
         };
         self.0.env().tasks.spawn("metadata-propose", task).detach();

@@ -1,24 +1,25 @@
-//! The Raft log of a node: one write-ahead log that all its replicas share.
+//! The Raft log of a node: one write-ahead log shared by all its replicas.
 //!
-//! Owns the directory `log` of a node's metadata and the thread that writes it. Does not know what entries mean. The
-//! bytes are in `docs/formats/raft-log.md` and `format`.
+//! Owns the `log` directory of a node's metadata and the thread that writes it. Entries are opaque here. The
+//! on-disk format is in `docs/formats/raft-log.md` and `format`.
 //!
 //! ```text
 //! append, vote, ..  ->  queue (`state`)  ->  batch (`batch`)  ->  one write, one flush (`commit`)  ->  answers in order
 //!                                              segments are used one after the other, and again (`space`, `maker`)
 //! ```
 //!
-//! The commit thread takes the whole queue, of all replicas, each time: the flush under way is the batching window and
-//! there is no timer. Whatever a replica does, votes included, goes through that queue, so what is on disk is always what
-//! the log looked like at one moment.
+//! The commit thread always takes the whole queue, for all replicas: the flush in progress is the batching
+//! window, and there is no timer. Every write of a replica, votes included, goes through that queue, so the
+//! disk always holds the state of the log at one point in time.
 //! Invariants:
-//!  - what was answered is durable; answers come in the order of the calls;
+//!  - an acknowledged write is durable; acknowledgements are in call order;
 //!  - entries are readable as soon as `append` returns, from memory until they are flushed;
-//!  - the indexes of a replica are consecutive from its first kept entry on;
-//!  - nothing is purged before the state machine has made it durable (`BeforePurge`), and no segment is used again before
-//!    a flushed batch says that it is not needed;
-//!  - a record that was flushed and is unreadable condemns its replica for good; a batch that nobody was told of may go;
-//!  - after a failed write or flush every call fails: what the files hold is then unknown.
+//!  - a replica's indexes are consecutive from its first retained entry;
+//!  - nothing is purged before the state machine has made it durable (`BeforePurge`), and no segment is
+//!    reused before a flushed batch records that it is not needed;
+//!  - an unreadable flushed record permanently marks its replica as damaged; an unacknowledged batch may be
+//!    lost;
+//!  - after a failed write or flush every call fails, because the file contents are unknown.
 
 mod batch;
 mod commit;

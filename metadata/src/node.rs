@@ -80,7 +80,7 @@ pub use crate::raft::{
 /// How a node hosts its replicas.
 #[derive(Clone)]
 pub struct MetadataConfig {
-    /// Everything of the replicas lies here.
+    /// The directory for all replica files.
     pub dir: PathBuf,
     pub raft: RaftSettings,
     pub log: LogOptions,
@@ -100,14 +100,14 @@ pub struct MetadataConfig {
     /// Engine of the tables. Default fjall, with memory for all replicas here as [`FjallOptions::default`] divides it; see
     /// `with_tables`.
     pub open_kv: OpenKv,
-    /// Whether a log that is opened ends before what this node has flushed: its directory is a copy of an earlier day, or lies
-    /// on a device that lost writes. Such a node does not start. Default: nobody knows.
+    /// Checks whether an opened log ends before what this node has flushed: its directory is an old copy, or
+    /// is on a device that lost writes. Such a node does not start. Default: no check.
     pub is_behind: Option<IsBehind>,
     /// The newest map that other nodes had before this one started. Default: nobody was asked.
     pub newest_map: Option<ClusterMap>,
     /// Keep a file that makes room when the device is full. Default true.
     pub ballast: bool,
-    /// Told of every step of Raft that others count on, for a simulation to judge. Default none.
+    /// Receives every Raft step that others rely on, for a simulation to check. Default none.
     pub watch: Option<RaftWatch>,
     /// Threads for applies and log reads, for queries that scan, and for lookups. Default 2 each.
     pub threads: usize,

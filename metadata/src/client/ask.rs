@@ -14,8 +14,8 @@ use ashlar_runtime::RngExt;
 use ashlar_types::{GroupId, NodeId};
 use std::{sync::Arc, time::Duration};
 
-/// An attempt without an answer is given up for the next replica: longer than an election, so that it is rarely in
-/// vain.
+/// Timeout of one attempt, after which the next replica is tried. It is longer than an election, so that few
+/// attempts are wasted.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(2);
 /// Pause between attempts: random in this range, so that many callers do not come in step.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -125,7 +125,8 @@ impl Inner {
         }
     }
 
-    /// Notes a turn without an answer. `true`: such turns go on for longer than a group takes to elect a leader.
+    /// Records a turn without an answer. Returns `true` if such turns have lasted longer than an election
+    /// takes.
     fn given_up(&self, group: GroupId) -> bool {
         let now = self.env().clock.monotonic();
         self.learn(group, |known| known.silent_since = known.silent_since.or(Some(now)));

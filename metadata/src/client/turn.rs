@@ -1,6 +1,6 @@
-//! Whom to ask next.
+//! The order in which nodes are asked.
 //!
-//! Pure. A turn goes through all nodes of a group once, each named leader first; then it begins anew.
+//! No I/O. A turn tries every node of a group once, any hinted leader first; then it starts over.
 
 use ashlar_types::NodeId;
 use std::collections::BTreeSet;

@@ -112,7 +112,7 @@ fn commit(shared: &Shared, mut batch: Batch, buffer: &mut AlignedBuf) -> io::Res
     match &written {
         Ok(()) => answers.into_iter().for_each(|done| done.tell(Ok(()))),
         Err(error) => {
-            // Whoever calls again because of the answer must find the log failed.
+            // A caller that retries on this error must find the log already failed.
             shared.lock().failed = Some(FAILED);
             answers.into_iter().for_each(|done| done.tell(Err(io::Error::new(error.kind(), FAILED))));
         }
@@ -138,7 +138,7 @@ fn write(shared: &Shared, batch: &Batch, buffer: &mut AlignedBuf) -> io::Result<
     Ok(())
 }
 
-/// Goes on in another segment; waits for one to be made if there is no spare one.
+/// Switches to another segment; waits for one to be created if there is no spare.
 async fn make_room(shared: &Shared, len: u64) -> io::Result<()> {
     loop {
         let made = shared.made.notified();
@@ -189,7 +189,7 @@ fn find_moved(shared: &Shared) -> Vec<(Move, Vec<u8>)> {
     moved
 }
 
-/// What the files hold is not known any more: everyone who waits or comes later is told so.
+/// Fails all pending and later calls, because the file contents are now unknown.
 fn fail(shared: &Shared, error: &io::Error) {
     tracing::error!(
         dir = %shared.files.dir().display(), %error,

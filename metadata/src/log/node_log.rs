@@ -85,7 +85,7 @@ pub struct NodeLog {
     env: Env,
 }
 
-/// The log that a node has now: another one after it was opened anew. Clones share it.
+/// The node's current log, which is replaced when it is reopened. Clones share it.
 #[derive(Clone, Debug)]
 pub(crate) struct CurrentLog(Opaque<RwLock<NodeLog>>);
 

@@ -1,4 +1,4 @@
-//! Reads the segments of a log and settles what it holds.
+//! Reads the segments of a log and recovers its contents.
 //!
 //! ```text
 //! scan    every block of every segment that begins a batch          which batches there are
@@ -6,11 +6,11 @@
 //! settle  erase a torn batch, make the rest surely durable          where the log goes on
 //! ```
 //!
-//! The writer starts a batch only after the one before it was flushed. So a crash can tear the newest batch alone, and
-//! nobody was told of that one. Any other batch that is missing or does not verify was flushed and is damaged: a section
-//! that does not verify condemns its replica; a batch that is missing as a whole, because its header is unreadable, condemns
-//! every replica that may have had records in it, which is each one that was known before or shows up later without a
-//! beginning.
+//! The writer starts a batch only after the previous one is flushed, so a crash can tear only the newest
+//! batch, which was never acknowledged. Any other batch that is missing or fails verification was flushed and
+//! is damaged. A section that fails verification marks its replica as damaged. A batch that is missing
+//! entirely, because its header is unreadable, marks every replica that may have had records in it: each one
+//! that was known before it, or that appears later without a beginning.
 
 mod replay;
 mod scan;
@@ -35,7 +35,7 @@ use std::collections::BTreeMap;
 /// none of those that follow.
 const UNREADABLE_GAP: u64 = 1 << 20;
 
-/// A log as it goes on.
+/// A recovered log, ready for writing.
 #[derive(Debug)]
 pub(super) struct Recovered {
     pub(super) salt: Salt,

@@ -1,4 +1,4 @@
-//! Where each entry of a replica lies, and the newest of them in memory.
+//! The location of each entry of a replica, and the newest entries in memory.
 
 use super::format::BatchNumber;
 use crate::raft::types::{LogId, RaftEntry};
@@ -8,7 +8,7 @@ use std::{collections::VecDeque, ops::Range, sync::Arc};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct UseNumber(pub(super) u64);
 
-/// Where a record lies.
+/// The location of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordLocation {
     pub(super) used: UseNumber,

@@ -1,4 +1,4 @@
-//! Which segments the log lies in, and which are free.
+//! Which segments hold the log, and which are free.
 //!
 //! ```text
 //! made or recycled -> spare -begin_use-> in use (the last one takes batches) -release-> released -settle-> spare
@@ -7,8 +7,9 @@
 //!
 //! Invariants:
 //!  - segments are used in the order of their batches;
-//!  - one is released once a flushed batch says that its batches are not needed, and is used again once no reader holds it;
-//!  - `live_bytes` of a use are those of kept entries whose newest record lies there.
+//!  - a segment is released once a flushed batch records that its batches are not needed, and is reused once
+//!    no reader holds it;
+//!  - a use's `live_bytes` count the retained entries whose newest record is stored in it.
 
 use super::{
     format::{BLOCK_BYTES, BatchNumber, SegmentId},
@@ -92,7 +93,7 @@ impl Space {
         }
     }
 
-    /// The log as it was found: goes on at `tail` of the last use.
+    /// Adopts the recovered log: writing resumes at `tail` of the last use.
     pub(super) fn found(&mut self, uses: Vec<Use>, tail: u64, spares: Vec<Arc<SegmentFile>>) {
         let largest = uses.iter().map(|used| used.file.len).max().unwrap_or(0);
         self.sizes.next = (2 * largest).clamp(self.sizes.next, self.sizes.largest);
@@ -155,7 +156,8 @@ impl Space {
         }
     }
 
-    /// Goes on in a spare segment that takes a batch of `len` bytes as its first, if there is one; else asks for one.
+    /// Switches to a spare segment with room for a first batch of `len` bytes, or requests one if there is
+    /// none.
     pub(super) fn begin_use(&mut self, first: BatchNumber, len: u64) -> bool {
         self.settle_released();
         let needed = len + BLOCK_BYTES;
@@ -168,7 +170,7 @@ impl Space {
         true
     }
 
-    /// The first batch that is needed, if the states of all replicas lie in or after `oldest_state`.
+    /// The first batch that is needed, given that all replica states are stored in or after `oldest_state`.
     pub(super) fn oldest(&self, oldest_state: Option<UseNumber>) -> Option<BatchNumber> {
         let state = oldest_state.and_then(|used| self.place_of(used)).unwrap_or(usize::MAX);
         let last = self.uses.len().checked_sub(1)?;
@@ -246,7 +248,8 @@ impl Space {
         self.spares.push(file);
     }
 
-    /// The segment cannot be made. Whoever has no room without it is told; else it is tried again when there is none.
+    /// Records that a segment could not be created. A writer that is waiting for it gets the error; otherwise
+    /// creation is retried when space runs out.
     pub(super) fn refused(&mut self, error: io::Error) {
         self.wanted = None;
         self.refusal = Some(error);

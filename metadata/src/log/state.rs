@@ -52,7 +52,7 @@ pub(super) struct State {
     pub(super) starved: bool,
 }
 
-/// Where the search for entries to be moved goes on.
+/// Where the search for entries to move resumes.
 #[derive(Clone, Copy, Debug)]
 struct Search {
     used: UseNumber,
@@ -68,7 +68,7 @@ struct Pending {
     done: Done,
 }
 
-/// Who is told once a call is durable.
+/// What to notify once a call is durable.
 pub(super) enum Done {
     Nobody,
     Appended { callback: IOFlushed<RaftTypes>, watched: Watched, last: LogId },
@@ -101,7 +101,7 @@ impl Done {
     }
 }
 
-/// An entry that lies in the segment to be emptied.
+/// An entry in the segment that is being emptied.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Move {
     pub(super) key: ReplicaKey,
@@ -323,7 +323,7 @@ impl State {
         moves
     }
 
-    /// Whether the search for entries to be moved goes on though nothing waits.
+    /// Whether the search for entries to move must continue even with an empty queue.
     pub(super) fn is_searching(&self) -> bool {
         self.search.is_some()
     }
@@ -393,7 +393,7 @@ impl State {
         batch_len(sections.len(), self.queued_bytes + moves + states)
     }
 
-    /// Says of every record of a batch where it will lie.
+    /// Assigns a location to every record of a batch.
     fn place(
         &mut self,
         sections: &Sections,
@@ -462,7 +462,7 @@ impl State {
         self.space.release(batch.oldest);
     }
 
-    /// Everyone who waits, to be told that the log has failed.
+    /// Marks the log as failed and returns the pending calls to notify.
     pub(super) fn fail(&mut self, reason: &'static str) -> Vec<Done> {
         self.failed = Some(reason);
         self.queued_bytes = 0;

@@ -125,9 +125,9 @@ impl LogStore {
         }))
     }
 
-    /// Its steps are told from here on.
+    /// Reports the log's Raft steps to `watched` from now on.
     pub(crate) fn watched_by(&self, watched: Watched) {
-        // Once in its life: whoever opened the log says so.
+        // Set only once, by the caller that opened the log.
         let _ = self.0.watched.set(watched);
     }
 
@@ -258,7 +258,7 @@ impl LogStore {
         Arc::clone(&self.0.flushed_position)
     }
 
-    /// Purges while the replica goes on.
+    /// Purges without blocking the replica.
     fn purge_in_background(&self) {
         let mut purger = lock(&self.0.purger);
         if purger.as_ref().is_some_and(|purger| !purger.is_finished()) {
@@ -268,7 +268,7 @@ impl LogStore {
         let handle = Arc::downgrade(&self.0);
         let task = self.0.tasks.spawn("raft-log-purge", async move {
             if let Some(handle) = handle.upgrade() {
-                // It has been told and the replica stopped.
+                // An error has already been logged and has stopped the replica.
                 let _ = Self(handle).purge_when_durable().await;
             }
         });

@@ -1,8 +1,8 @@
-//! Keeps the replicas of all groups as the rules want them: runs on the node that leads group 0.
+//! Keeps the replicas of all groups in line with the rules. Runs on the leader of group 0.
 //!
-//! Asks every node how it is, about once a second; changes the map by what `plan` says, and has groups led elsewhere by
-//! what `leaders` says. Knows no more than it heard in this tenure: another leader of group 0 begins anew. A leader that
-//! was deposed without knowing changes nothing, because its proposals do not commit.
+//! Polls every node's status about once a second, changes the map as `plan` decides, and transfers leadership
+//! as `leaders` decides. Its state covers this tenure only: a new leader of group 0 starts from scratch. A
+//! leader that is unaware of being deposed changes nothing, because its proposals do not commit.
 
 pub(super) mod leaders;
 pub(super) mod plan;

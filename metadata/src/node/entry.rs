@@ -15,7 +15,8 @@ const FORM_LIMIT: Duration = Duration::from_secs(30);
 const FORM_POLL: Duration = Duration::from_millis(20);
 
 impl MetadataNode {
-    /// Makes this node the first of a cluster. Again with a map of the same cluster, it goes on where it stopped.
+    /// Makes this node the first of a cluster. A retry with a map of the same cluster resumes where it
+    /// stopped.
     #[ashlar_runtime::boxed]
     pub async fn form(&self, map: ClusterMap) -> Result<(), StartError> {
         let first = map.groups.get(&GroupId::SYSTEM).and_then(|group| group.voters.first().copied());

@@ -69,7 +69,7 @@ pub(super) fn retire(disk: &dyn Disk, root: &Path, group: GroupId, id: ReplicaId
     }
 }
 
-/// The last replica of a group that was retired here: it and older ones are never made again.
+/// The group's last replica that was retired on this node. It and older ones are never recreated.
 pub(super) fn retired(disk: &dyn Disk, root: &Path, group: GroupId) -> io::Result<Option<ReplicaId>> {
     read_id(disk, &root.join(format!("{RETIRED_PREFIX}{group}")))
 }

@@ -96,8 +96,8 @@ impl MetadataNode {
         Ok(())
     }
 
-    /// Makes a replica that is not there yet; one of an older incarnation is set aside.
-    /// `map` lists it; a replica that has had a log and is gone is not made again under the same incarnation.
+    /// Creates a replica that does not exist yet, and sets aside one of an older incarnation. `map` lists the
+    /// replica. One that once had a log and is gone is not recreated under the same incarnation.
     pub(super) async fn ensure(
         &self,
         map: &ClusterMap,

@@ -1,12 +1,14 @@
-//! Makes replicas and Raft members what the map says: after every new map, and from time to time.
+//! Reconciles replicas and Raft membership with the map, after every new map and periodically.
 //!
-//! Every node opens the replicas that the map gives it. The first listed voter of a group that has not begun begins
-//! it, once all its voters are there, none of them knows otherwise, and no other node has a replica of it. A replica
-//! that the others remember as a voter but that has no files here is not made again: it forgot what it promised. One that the map does not list any more ends when
-//! the group's leader says that it is no member, or the group is dropped. Until then the group may count on it.
-//! Each leader moves its
-//! group's members towards the map, one step a pass, and raises the write epoch when it is due. A node without a replica of group 0
-//! asks others for the map. All of it may be done again at any time.
+//! Every node opens the replicas that the map assigns to it. The first listed voter of an uninitialised group
+//! initialises it once all its voters are present, none of them knows it as initialised, and no other node
+//! has a replica of it. A replica that the others remember as a voter but that has no files here is not
+//! recreated, because it has forgotten its promises. A replica that the map no longer lists is retired when
+//! the group's leader reports that it is not a member, or when the group is dropped. Until then the group may
+//! rely on it.
+//!
+//! Each leader moves its group's membership towards the map, one step per pass, and raises the write epoch
+//! when due. A node without a replica of group 0 asks other nodes for the map. Every step is idempotent.
 
 use super::{
     MetadataNode, chain, controller, files,
@@ -122,7 +124,7 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
     let passes = led.into_iter().map(|(replica, group)| {
         let tenure = memory.tenures.get(&replica.group).copied();
         async move {
-            // It began anew, and the map does not say so yet: those that it lists are members no more.
+            // The group was recovered after this map: the replicas listed are no longer members.
             if listed(group, me).is_some_and(|listed| listed < replica.id) {
                 return None;
             }
@@ -171,7 +173,7 @@ async fn keep_map(node: &MetadataNode, map: &Arc<ClusterMap>, kept: &mut MapEpoc
 /// A node that group 0's leader does not tell asks another one, in turn at random.
 async fn hear_of_newer_map(node: &Arc<MetadataNode>, map: &ClusterMap, memory: &mut Memory) {
     let is_led = node.replica(GroupId::SYSTEM).is_some_and(|replica| replica.status().leader.is_some());
-    // Whoever is led is told by its leader. That one may be of a history that the others have left.
+    // A follower gets the map from its leader, but that leader may be in a history that the others have left.
     let now = node.shared.env.clock.monotonic();
     if is_led && now.saturating_sub(memory.asked) < OTHERS_INTERVAL {
         return;
@@ -189,7 +191,7 @@ async fn hear_of_newer_map(node: &Arc<MetadataNode>, map: &ClusterMap, memory: &
     }
 }
 
-/// Goes on with what was begun.
+/// Resumes unfinished reinstalls.
 async fn tend_closed(node: &Arc<MetadataNode>) {
     let closed = lock(&node.closed).clone();
     for (group, closed) in closed {
@@ -288,9 +290,10 @@ async fn begin(node: &Arc<MetadataNode>, map: &ClusterMap, replica: &Replica, gr
     }
 }
 
-/// Whether no node has a replica that may have begun the group, beside its voters, who were asked. A map can be wrong, and a vote
-/// can move to a node that has heard nothing of the group yet: were the group begun anew there, what it holds would be gone. A node
-/// that does not answer may have such a replica, unless the group is new: its voters have never changed.
+/// Whether no node has a replica that may have initialised the group, apart from its voters, which were
+/// already asked. A map can be wrong, and a vote can move to a node that does not know the group yet;
+/// initialising it again there would lose its data. A node that does not respond may have such a replica,
+/// unless the group is new, meaning that its voters have never changed.
 async fn is_unheard_of(node: &Arc<MetadataNode>, map: &ClusterMap, id: GroupId, group: &Group) -> bool {
     let looks = map.nodes.keys().map(|other| async move {
         let report = controller::look(node, map, *other, PROBE_LIMIT).await;
@@ -369,8 +372,8 @@ pub(super) enum History {
     Unknown,
 }
 
-/// Members that took effect are known to a majority of their voters, the asker perhaps among them: whoever asks so
-/// many of the others that no such majority is left out, has asked one that knows.
+/// A membership that took effect is known to a majority of its voters, possibly including `asker`. Asking
+/// enough of the others to intersect every such majority therefore reaches a voter that knows it.
 pub(super) async fn history(
     node: &MetadataNode,
     map: &ClusterMap,

@@ -1,11 +1,12 @@
-//! Groups that lost their majority, or all of their cluster, and go on from what is left of them.
+//! Recovery of groups that lost their majority, or their whole cluster, from what remains.
 //!
 //! ```text
 //! a replica here  -recover_group-> closed, alone in its group  -the map lists it-> open_recovered
 //! copies of all groups  -restore-> a metadata directory, before its node starts
 //! ```
-//! The old members may come back, a majority of them even. They are told from the new ones by their incarnations. Where group 0
-//! itself begins anew the map's epoch goes on in a new [`history`]: who hears of it gives up what belongs to the one before.
+//! The old members may return, even a majority of them. Incarnations distinguish them from the new ones. If
+//! group 0 itself is recovered, the map epoch continues in a new [`history`]; a node that learns of it
+//! discards what belongs to the previous one.
 
 use super::{Closed, MetadataNode, chain, files};
 use crate::{

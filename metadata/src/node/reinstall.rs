@@ -1,10 +1,10 @@
-//! Replaces the tables of a replica here by those of another node's replica, while log and vote stay.
+//! Replaces a local replica's tables with those of another node's replica, keeping its log and vote.
 //!
 //! ```text
 //! open -mark, close-> Reinstalling -fetch, install, take the mark away-> open
 //! ```
-//! The mark is durable before the tables are touched and goes after the new ones are durable: a crash in between begins
-//! anew. While it lasts the replica neither votes nor answers, as one that is down.
+//! The mark is durable before the tables are touched and is removed once the new ones are durable, so a crash
+//! in between restarts the reinstall. Meanwhile the replica neither votes nor responds, as if it were down.
 
 use super::{Closed, MetadataNode, chain, files};
 use crate::raft::{
@@ -50,7 +50,7 @@ pub(super) enum ReinstallError {
     Replica(#[from] ReplicaError),
 }
 
-/// Begins, unless it goes on already. `false`: not now, or not this replica.
+/// Starts a reinstall unless one is running. `false`: not now, or not this replica.
 pub(super) async fn begin(
     node: &Arc<MetadataNode>,
     group: GroupId,

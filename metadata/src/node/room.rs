@@ -1,8 +1,9 @@
-//! Room on the device of the metadata directory.
+//! Free space on the device of the metadata directory.
 //!
-//! A log or a table that finds no space stops, and its replicas with it. So a node with little room takes no new objects into
-//! its tables, while deletes go on; when others have taken the rest, a file that only takes up space, the ballast, makes room for
-//! the deletes; and replicas that stopped all the same are opened anew once there is room.
+//! A log or table that runs out of space stops, along with its replicas. So a node that is low on space
+//! accepts no new objects into its tables, but still accepts deletes. If other programs use up the rest, a
+//! placeholder file, the ballast, is removed to make room for deletes. Replicas that stopped anyway are
+//! reopened once there is space.
 //!
 //! ```text
 //! plenty -(less than `keep` is free)-> short -(cramped at two looks on end)-> the ballast is given up
@@ -47,8 +48,9 @@ impl Marks {
         available < if was { 2 * self.keep } else { self.keep }
     }
 
-    /// Too little to open a replica that stopped. The ballast goes by the same mark: between two marks a node would keep it and
-    /// stay closed. The mark is below the ballast, of which groups that go on take a little.
+    /// Whether space is too low to reopen a stopped replica. The ballast is removed at the same threshold:
+    /// between two thresholds a node would keep it and stay closed. The threshold is below the ballast size,
+    /// because running groups use a little of that space.
     fn is_cramped(self, available: u64) -> bool {
         available < self.ballast / 4 * 3
     }

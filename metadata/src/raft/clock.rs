@@ -1,16 +1,16 @@
-//! The clock of a group: what its leader stamps commands with.
+//! The group clock, with which a leader stamps commands.
 //!
-//! Owns what is known of the wall clocks of other nodes, and the clock that follows from it. Pure: times come as
-//! arguments, probing is done by the node.
+//! Owns the samples of other nodes' wall clocks, and the clock derived from them. No I/O: times are passed as
+//! arguments, and the node does the probing.
 //!
-//! A wall clock is known by its offset from this node's monotonic timer, so that a sample stays good while nobody's
-//! clock is set. The group clock is where the median of the voters' clocks is, as soon as those of a majority are
-//! known. A new leader waits briefly for them; without them it runs on from the group's last stamp by the timer alone.
-//! The leader's own wall clock counts as one of the voters' and no more. A minority of wrong clocks moves nothing.
+//! A wall clock is stored as its offset from this node's monotonic timer, so a sample stays valid until a
+//! clock is set. The group clock is the median of the voters' clocks once those of a majority are known. A
+//! new leader waits briefly for them; without them it advances from the group's last stamp by the timer
+//! alone. The leader's own wall clock counts only as one voter's. A minority of wrong clocks has no effect.
 //!
 //! Invariants:
-//!  - stamps never go back, and never lie below the group's last stamp;
-//!  - where the median is behind them, they stand still until it has caught up.
+//!  - stamps never decrease, and are never below the group's last stamp;
+//!  - if the median is behind the stamps, they stand still until it catches up.
 
 use ashlar_catalog::planted::{Plant, planted};
 use ashlar_types::{NodeId, Timestamp};
@@ -75,8 +75,8 @@ struct Sample {
 }
 
 impl WallClocks {
-    /// A node was asked at `asked` and its answer was here at `answered`: it read its clock half-way, as far as can be
-    /// told.
+    /// Records a sample requested at `asked` and received at `answered`. The node is assumed to have read its
+    /// clock half-way between.
     pub(crate) fn learn(&mut self, node: NodeId, wall: Timestamp, asked: Duration, answered: Duration) {
         let taken = asked + answered.saturating_sub(asked) / 2;
         self.0.insert(node, Sample { offset: Offset::of(wall, taken), taken });

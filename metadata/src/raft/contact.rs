@@ -14,7 +14,7 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    /// The leader's message came at `at` and told that `committed` is the last entry committed.
+    /// Records a leader's message, received at `at`, that reports `committed` as the last committed entry.
     pub(crate) fn heard(&mut self, at: Duration, committed: Option<u64>, applied: Option<u64>) {
         self.settle(applied);
         match committed {

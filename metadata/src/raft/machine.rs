@@ -47,7 +47,7 @@ pub(crate) enum SnapshotData {
     Skipped,
 }
 
-/// Told after entries were applied or a snapshot was installed.
+/// Called after entries are applied or a snapshot is installed.
 pub(crate) type OnChange = Arc<dyn Fn(&StateMachine) + Send + Sync>;
 
 #[derive(Clone)]

@@ -62,7 +62,7 @@ pub(crate) struct Network {
     pub(crate) peers: Peers,
     pub(crate) book: AddressBook,
     pub(crate) pool: Pool,
-    /// Of the replica: snapshots on their way out lie there.
+    /// The replica's directory, which holds outgoing snapshots.
     pub(crate) dir: PathBuf,
     /// Longer than the interval of heartbeats: on a busy link, late replies must still keep the leader's majority.
     pub(crate) heartbeat_limit: Duration,
@@ -77,7 +77,8 @@ pub(crate) struct Link {
     target: u64,
 }
 
-/// How many entries, from the first, each replica told a leader that it has. Under another vote it may have had to drop some.
+/// How many entries, from the first, each replica has acknowledged to a leader. Under another vote it may
+/// have had to truncate some.
 pub(crate) type Acknowledged = Arc<Mutex<BTreeMap<u64, (Vote, u64)>>>;
 
 impl RaftNetworkFactory<RaftTypes> for Network {

@@ -1,6 +1,7 @@
-//! Proposals at the leader: admitted, stamped, and waited for.
+//! Proposals at the leader: admitted, stamped, and awaited.
 //!
-//! What is under way at one leader is bounded in number and bytes; beyond that a caller is told so at once and comes again.
+//! A leader's proposals in flight are bounded in number and bytes. Beyond that, a caller is refused
+//! immediately and retries.
 
 use super::{
     clock::{Offset, VoterClocks},

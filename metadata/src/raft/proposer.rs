@@ -126,7 +126,7 @@ impl Queue {
         }
     }
 
-    /// Whoever waits is told by the end of its channel.
+    /// The closed channels notify the waiting callers.
     fn close(&self) {
         let mut places = self.places();
         places.closed = true;

@@ -1,7 +1,7 @@
-//! A group that goes on with one replica alone: see [`StateMachine::recover_group`].
+//! Recovery of a group from a single replica: see [`StateMachine::recover_group`].
 //!
-//! Its log begins after all that the tables cover, with a vote above all that the old members gave. The replica gets a new
-//! incarnation, so that none of them is a member any more.
+//! Its log starts after everything that the tables cover, with a vote above all votes of the old members. The
+//! replica gets a new incarnation, so that none of the old members is a member any more.
 
 use super::{
     machine::read_position,

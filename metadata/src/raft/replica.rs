@@ -109,7 +109,7 @@ pub enum ReplicaError {
     /// It has voted, and what it promised is gone with its files: the map has to list a new incarnation.
     #[error("the group expects a replica whose files are missing")]
     Lost,
-    /// What lies between cannot be applied any more: the tables have to come from another replica.
+    /// The entries in the gap can no longer be applied: the tables must come from another replica.
     #[error("the tables are older than the first entry of the Raft log")]
     TablesBehind,
     #[error("the tables are damaged: {0}")]
@@ -177,7 +177,7 @@ struct Seen {
 }
 
 impl Replica {
-    /// From now on nothing is answered from here; the Raft member goes on, so that nothing is lost either.
+    /// Stops serving requests from this replica. The Raft member keeps running, so that nothing is lost.
     pub(crate) fn freeze(&self) {
         if !self.frozen.swap(true, Ordering::Relaxed) {
             tracing::error!(
@@ -192,7 +192,7 @@ impl Replica {
         self.suspect.store(true, Ordering::Relaxed);
     }
 
-    /// Stopped, and for lack of space or file handles as far as can be told.
+    /// Whether the replica has stopped, apparently for lack of space or file handles.
     pub(crate) fn is_starved(&self) -> bool {
         let (room, now) = (&self.shared.room, self.shared.env.clock.monotonic());
         let lately = || room.was_short(now) || room.was_out_of_files(now);

@@ -24,7 +24,8 @@ pub enum Condition {
     Frozen,
     /// Log and vote are sound; the tables are being replaced by those of another replica.
     Reinstalling,
-    /// Stopped after an error of its disk or engine; it is opened again when the process starts anew.
+    /// Stopped after a disk or engine error; it is reopened when the process restarts or, if it ran out of
+    /// space or file handles, when they are available again.
     Failed,
 }
 

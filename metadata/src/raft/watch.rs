@@ -1,7 +1,8 @@
-//! What a replica did of what Raft's promises rest on, told to whoever watches.
+//! Reports to an observer the steps of a replica on which Raft's guarantees depend.
 //!
-//! A simulation judges it; a node tells nobody. Steps are told when others may begin to count on them: a vote once it is
-//! durable and before it is answered, an entry when the log takes it, a commit before it is applied.
+//! A simulation checks them; a real node has no observer. A step is reported when others may start to rely on
+//! it: a vote once it is durable and before the reply, an entry when the log accepts it, a commit before it
+//! is applied.
 
 use super::{
     stored::encode_entry,
@@ -11,7 +12,7 @@ use ashlar_types::{GroupId, ReplicaId};
 use std::{fmt, sync::Arc};
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Told of every step of every replica of a node, while it happens: it must not block.
+/// Called synchronously for every step of every replica of a node; must not block.
 pub type RaftWatch = Arc<dyn Fn(GroupId, ReplicaId, RaftStep) + Send + Sync>;
 
 /// Under which somebody stands for election and leads. They are ordered by term, then by candidate: a term may see
@@ -49,9 +50,9 @@ pub enum RaftStep {
         at: LogPosition,
         digest: u64,
     },
-    /// It told that its log has the entries up to this one, durably.
+    /// It reported that its log is durable up to this entry.
     Flushed(LogPosition),
-    /// The end of its log gives way to what the leader has.
+    /// The end of its log was removed in favour of the leader's entries.
     Truncated,
     Committed(LogPosition),
     Applied {

@@ -322,7 +322,7 @@ async fn a_replica_that_is_ahead_of_its_group_answers_nothing() {
     // Terms count on from those that the copies know. Until they are past the last one, its entries would pass for theirs.
     loop {
         let reached = term(cluster.member(2));
-        // Both have to agree to the answer: whoever gives it leads in this term or a later one.
+        // Both must confirm the answer, so the node that gives it leads in this term or a later one.
         assert_eq!(versions(&cluster.member(2).client).await, 1);
         if reached > last_term {
             break;

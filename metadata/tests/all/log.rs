@@ -1,10 +1,12 @@
-//! The crash proof of the Raft log: whatever a power cut, a kill, a full disk or damage leaves, what was answered is there,
-//! what was not is whole or absent, and a replica whose records are damaged says so and never serves others.
+//! Crash tests of the Raft log. After a power cut, a kill, a full disk or damage, every acknowledged write is
+//! present, any other is complete or absent, and a replica with damaged records reports that and never serves
+//! wrong ones.
 //!
-//! Replicas of several groups work on one log on a simulated disk that records every change and, between them, what the
-//! replicas were told (`model`). Then the history is cut at every event, with chosen survivors among the changes that were
-//! not durable, and the log is recovered from what is left and read in full (`sweep`). All runs on one thread in an order
-//! that follows from the seed alone. Nothing here shares code with the product but its public types.
+//! Replicas of several groups share one log on a simulated disk, which records every change and, in between,
+//! the acknowledgements to the replicas (`model`). The history is then cut at every event, keeping a chosen
+//! subset of the changes that were not durable, and the log is recovered from the result and read in full
+//! (`sweep`). Everything runs on one thread, in an order determined by the seed. The tests share only public
+//! types with the product.
 
 #![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
 

@@ -44,7 +44,7 @@ pub(super) struct Replay {
     pub(super) tail: u64,
     /// Number and header checksum of that batch.
     pub(super) last: (BatchNumber, u64),
-    /// A batch that a crash has torn, wherever it lies.
+    /// Batches torn by a crash, at any location.
     pub(super) torn: Vec<Found>,
     /// The newest whole batch.
     pub(super) newest: Option<Found>,
@@ -134,7 +134,7 @@ impl Replay {
         }
     }
 
-    /// Goes on with whatever batch lies where the log ends.
+    /// Accepts any batch that is stored at the end of the log.
     fn accept_stale(&mut self, scanned: &Scanned) {
         let Some(segment) = self.uses.last().map(|used| used.segment) else { return };
         for found in scanned.batches.values() {
@@ -184,7 +184,7 @@ impl Replay {
         }
     }
 
-    /// The log goes on in the segment of this batch.
+    /// Continues the log in this batch's segment.
     pub(super) fn begin_use(&mut self, found: &Found) {
         self.uses.push(Used { segment: found.segment, first: found.head.number });
     }
@@ -203,7 +203,7 @@ impl Replay {
         }
     }
 
-    /// What the log goes on with: replicas, segments in use, the end of the last one, spare segments.
+    /// The state to resume with: replicas, segments in use, the end of the last one, spare segments.
     pub(super) fn into_parts(
         self,
         segments: Vec<Segment>,

@@ -31,7 +31,7 @@ pub(super) struct Segment {
     pub(super) was_used: bool,
 }
 
-/// A batch whose header verifies and that lies where it says.
+/// A batch whose header verifies and matches its location.
 #[derive(Clone, Debug)]
 pub(super) struct Found {
     pub(super) head: BatchHead,
@@ -84,8 +84,8 @@ fn salt_of(files: &[Arc<SegmentFile>]) -> Result<Option<Salt>, LogError> {
     Ok(salts.into_iter().max_by_key(|(_, count)| *count).map(|(salt, _)| salt))
 }
 
-/// No header can be read, so no batch can. What was in the log is lost, and with it whoever had a replica in it; a log that
-/// never held a batch looks the same after a crash during its making.
+/// Handles a log with no readable header, and so no readable batch. Its contents are lost, and so are its
+/// replicas. A log that never held a batch looks the same after a crash during its creation.
 fn without_salt(
     files: &Files,
     rng: &dyn Rng,

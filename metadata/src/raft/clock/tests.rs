@@ -84,7 +84,7 @@ fn with_a_majority_known_the_clock_is_the_median() {
     let median = Some(Offset(1_000_000));
     assert_eq!(clock.stamp(1, 2 * SECOND, Timestamp(5), median), Timestamp(1_002_000));
     assert_eq!(clock.stamp(1, 3 * SECOND, Timestamp(5), median), Timestamp(1_003_000));
-    // It is lost again, and found behind: the clock goes on, then stands still.
+    // The median is lost again, then found behind: the clock advances, then stands still.
     assert_eq!(clock.stamp(1, 4 * SECOND, Timestamp(5), None), Timestamp(1_004_000));
     let behind = Some(Offset(998_000));
     assert_eq!(clock.stamp(1, 5 * SECOND, Timestamp(5), behind), Timestamp(1_004_000));
@@ -93,8 +93,8 @@ fn with_a_majority_known_the_clock_is_the_median() {
 }
 
 proptest! {
-    /// Whatever clocks do: stamps never go back, never lie below what was applied, and with a majority known they are at
-    /// the median or stand still.
+    /// For any clock behaviour, stamps never decrease or fall below what was applied. With a majority known,
+    /// they follow the median or stand still.
     #[test]
     fn stamps_are_monotone_and_held_within_the_median(
         steps in prop::collection::vec(

@@ -1,4 +1,4 @@
-//! What is sent is what was there, and the tables do not wait for whoever takes it.
+//! What is sent matches what was stored, and the tables do not wait for the receiver.
 
 use super::*;
 use ashlar_catalog::state::StateMachine;

@@ -171,7 +171,7 @@ async fn a_group_without_a_majority_is_frozen_and_stays_so() {
     cluster.stop(NodeId(2)).await;
     cluster.restart(NodeId(2)).await;
     frozen(&cluster).await;
-    // Other groups go on.
+    // Other groups keep working.
     let map = cluster.member(2).client.query(ashlar_types::GroupId::SYSTEM, Query::Map, LIMIT).await;
     assert!(map.is_ok(), "{map:?}");
 }

@@ -1,4 +1,5 @@
-//! Damage at rest: whoever's records are hit says so, for good; nobody serves other records; nobody else is touched.
+//! Damage at rest: a replica with damaged records reports it permanently, none serves wrong records, and the
+//! others are unaffected.
 
 use super::{
     Dice,
