@@ -1,10 +1,12 @@
 //! A position in one table that moves forward, by rows or by jumps.
 //!
-//! Rows are read a few at a time, so that two tables can be walked side by side and a jump over a group of keys
-//! costs one seek. The first read after a jump is short: in a listing of groups only one row of each is wanted.
+//! Rows are read a few at a time, so that two tables can be scanned side by side and skipping a group of keys
+//! costs one seek. The first read after a jump is short, because a listing of groups needs only one row of
+//! each.
 //!
-//! A cursor passes a limited number of removed rows. Then it stands at a [`Step::Cut`]: what its owner has seen is whole up
-//! to there, and it is time to answer. Whoever goes on all the same gets ahead by one removed row a step.
+//! A cursor skips a limited number of removed rows, then stops at a [`Step::Cut`]. The caller's results are
+//! complete up to there, and it should respond. If it continues anyway, each step advances by one removed
+//! row.
 
 use super::{KeyRange, KvError, KvRead, Table, after_prefix};
 use bytes::Bytes;

@@ -170,7 +170,7 @@ impl Buf for Arrived {
         }
     }
 
-    /// A part of the frame, if it lies in one.
+    /// Returns a slice of the frame if the bytes are all in one frame.
     fn copy_to_bytes(&mut self, len: usize) -> Bytes {
         match self.frames.front() {
             Some(frame) if frame.len() >= len => {

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Between two lines about the same peer and reason: a node tries again several times a second.
 const EVERY: Duration = Duration::from_secs(30);
-/// Peers and reasons that are told apart; strangers cannot make it grow.
+/// Limit on the tracked pairs of peer and reason, so that unknown callers cannot grow the map.
 const KNOWN_MAX: usize = 256;
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Refusals {
         }
     }
 
-    /// How many were not told since the last one, if it is time to tell another.
+    /// If another log line is due, returns how many were suppressed since the last one.
     fn is_due(&self, who: String, reason: &str) -> Option<u64> {
         let now = self.clock.monotonic();
         let mut known = lock(&self.known);

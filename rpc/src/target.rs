@@ -1,7 +1,7 @@
-//! Whom a call is meant for.
+//! The intended recipient of a call.
 //!
-//! An address is not a node: a machine that takes over the address of a dead one is somebody else. So a call to a node names it,
-//! and whoever is another one refuses the call before anything is done.
+//! An address does not identify a node: another machine can take over the address of a dead one. So a call
+//! names its node, and any other node refuses the call before doing anything.
 
 use ashlar_types::NodeId;
 use http::{HeaderMap, HeaderValue};
@@ -12,7 +12,7 @@ pub(crate) const TARGET_HEADER: &str = "ashlar-target";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target {
     pub(crate) address: Arc<str>,
-    /// `None`: whoever answers there, as for a node that joins and knows nobody.
+    /// `None`: any node at that address, as for a joining node that knows no others yet.
     pub(crate) node: Option<NodeId>,
 }
 

@@ -1,13 +1,15 @@
-//! Mutual TLS between nodes: whose certificate is taken, and what it says of its holder.
+//! Mutual TLS between nodes: which certificates are accepted, and what they say about their holders.
 //!
-//! Every cluster has a certificate authority of its own, and every node a certificate of it that names cluster and
-//! node. A node takes connections of holders of such a certificate, and of callers without one, which reach open
-//! services only. A node that joins has no certificate yet and knows the authority by its fingerprint.
+//! Every cluster has its own certificate authority (CA), which issues each node a certificate that names the
+//! cluster and the node. A node accepts connections from holders of such a certificate, and from callers
+//! without one, which reach only open services. A joining node has no certificate yet and identifies the CA
+//! by its fingerprint.
 //!
-//! Owns no files and makes no certificates: whoever has them calls [`RpcIdentity::install`](crate::RpcIdentity::install),
-//! again after each renewal. New connections use what was installed last; those that are open stay, unless their CA is
-//! no longer trusted. While the CA is replaced, a node trusts both CAs and presents a certificate of each for one key.
-//! TLS 1.3 only, and no resumption: connections live long, and each one proves anew who calls.
+//! This module owns no files and issues no certificates: their owner calls
+//! [`RpcIdentity::install`](crate::RpcIdentity::install), and again after each renewal. New connections use
+//! the latest installed; open ones stay, unless their CA is no longer trusted. During a CA replacement, a
+//! node trusts both CAs and presents a certificate from each for one key. TLS 1.3 only, without resumption:
+//! connections are long-lived, and each one authenticates the caller again.
 
 mod batched;
 mod lease;

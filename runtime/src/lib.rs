@@ -1,7 +1,8 @@
-//! The only door to the outside world: time, randomness, tasks, disks and sockets, as traits with a real
+//! The only interface to the outside world: time, randomness, tasks, disks and sockets, as traits with a real
 //! implementation here and a simulated one in `sim`.
 //!
-//! Nothing is process-global: an [`Env`] is handed to whoever needs it, so several nodes fit in one process.
+//! Nothing is process-global: an [`Env`] is passed where it is needed, so several nodes can run in one
+//! process.
 
 pub mod budget;
 pub mod buf;

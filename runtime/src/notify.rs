@@ -1,6 +1,6 @@
-//! How a process speaks to the service manager that started it: datagrams, as systemd's sd_notify(3) describes them.
+//! Notifications to the service manager that started the process: datagrams, as in systemd's sd_notify(3).
 //!
-//! Owns the way there. What is told, and when, is the caller's.
+//! Owns only the transport. The caller decides what to send, and when.
 
 use std::{
     ffi::OsStr,
@@ -27,8 +27,8 @@ impl NotifySocket {
         }))
     }
 
-    /// Waits while the manager has too many unread messages; the caller sets the deadline. Each message has a socket
-    /// of its own, so that a manager that was started anew is found again.
+    /// Waits while the manager has too many unread messages; the caller sets the deadline. Each message uses
+    /// a new socket, so that it also reaches a restarted manager.
     pub async fn send(&self, message: &str) -> io::Result<()> {
         let socket = UnixDatagram::unbound()?;
         socket.connect_addr(&self.0)?;

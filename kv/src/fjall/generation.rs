@@ -169,7 +169,7 @@ impl Generation {
 
     /// Begins to write the buffer out.
     pub(super) fn flush_soon(&self) {
-        // What goes wrong is remembered, and told to whoever writes next.
+        // An error is stored and returned to the next writer.
         let _ = self.settle(self.buffers().seal());
     }
 

@@ -1,4 +1,4 @@
-//! The journals that releases up to e9e1db3 wrote: checked before the engine replays them, and emptied afterwards.
+//! The journals written by releases up to e9e1db3: checked before the engine replays them, then emptied.
 //!
 //! ```text
 //! journal   { batch }* rest; the rest is zeros (a new journal is 64 MiB of them) or nothing
@@ -9,11 +9,11 @@
 //! ```
 //! Numbers are little-endian. This is the format of the pinned release of the engine.
 //!
-//! A power cut may lose any pages that were not flushed, in front of pages that were written back by chance. The engine
-//! takes a hole for the end where it happens to fall on the beginning of an item, and refuses to open where it falls into a
-//! value. Both are the same: the journal in use ends with the last batch before the hole, and is cut there. Journals
-//! before it were flushed when they were sealed: a hole in one of them is damage, and what the engine makes of it, which is
-//! to go on with the next journal, would leave out batches in the middle.
+//! A power cut may lose any unflushed pages, even before pages that happened to be written back. The engine
+//! treats a hole at the start of an item as the end, and refuses to open if the hole is inside a value. Both
+//! cases are the same: the active journal ends with the last batch before the hole, and is truncated there.
+//! Earlier journals were flushed when they were sealed, so a hole in one is damage. The engine would continue
+//! with the next journal and so skip batches in the middle.
 
 use std::{
     fs::{self, File, OpenOptions},

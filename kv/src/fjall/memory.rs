@@ -1,9 +1,9 @@
-//! The memory that the stores of a node share, however many groups it has.
+//! The memory shared by all stores of a node, however many groups it has.
 //!
-//! Blocks of table files are in one cache. Rows that are not in table files yet are in write buffers, one or more a store:
-//! when all of them together reach the budget, the largest is written out, whoever owns it, and a writer that finds them a
-//! quarter past the budget waits. So an idle group gives its buffer back, and dozens of groups need no more than one that is
-//! busy.
+//! Blocks of table files share one cache. Rows that are not yet in table files are in write buffers, one or
+//! more per store. When their total reaches the budget, the largest buffer of any store is flushed; a writer
+//! waits if the total is a quarter over the budget. So an idle group releases its buffer, and dozens of
+//! groups need no more memory than one busy group.
 
 use super::{FjallOptions, generation::Generation, rows::RowCache};
 use ashlar_runtime::sync::{self, Arc, Mutex, MutexGuard, RwLock, lock};
@@ -27,7 +27,7 @@ pub(super) struct Shared {
     stores: Mutex<Vec<Weak<Generation>>>,
     /// Read-locked while a thread holds the stores of others, which keeps them open.
     borrowed: RwLock<()>,
-    /// Never told: waiting on it is waiting for a while.
+    /// Never notified: used only for timed waits.
     pause: Condvar,
 }
 

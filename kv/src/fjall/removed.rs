@@ -1,16 +1,16 @@
-//! Removed rows that are told from rows that never were.
+//! Tombstones that distinguish removed rows from rows that never existed.
 //!
-//! The engine passes what was removed without a word, a microsecond or two a row: a hundred thousand keys deleted at once
-//! lie in the way of a listing until they are compacted, and nobody can count or interrupt that. So rows of the tables
-//! that clients list are not removed but written over with a mark, which a scan sees, and counts. Compaction drops the
-//! marks where it would drop what the engine itself leaves of a removed row.
+//! The engine skips removed rows silently, at a microsecond or two each: a hundred thousand keys deleted at
+//! once slow a listing until they are compacted, and the skipping cannot be counted or interrupted. So in the
+//! tables that clients list, a removed row is overwritten with a mark, which a scan sees and counts.
+//! Compaction drops the marks where it would drop the engine's own tombstones.
 //!
 //! ```text
 //! stored   00                 removed
 //!          00 01 | value      a value that is empty or begins with 00
 //!          value              any other: all rows of these tables, as they begin with their format version
 //! ```
-//! Of the other tables the values are stored as they are.
+//! Values of the other tables are stored unchanged.
 
 use crate::Table;
 use ashlar_runtime::sync::{

@@ -1,4 +1,4 @@
-//! The process that is killed: this program again, told by its environment to run nothing but `run`.
+//! The process that is killed: this same program, with an environment that makes it execute only `run`.
 
 use super::history::{Life, Step, position};
 use ashlar_kv::{Failure, FjallKv, FjallOptions, Kv, KvError};
@@ -108,7 +108,7 @@ fn write(kv: &FjallKv, life: Life, honesty: Honesty) -> Result<Infallible, KvErr
             Step::Replace(_) if honesty == Honesty::OnlySaysSo => continue,
             Step::Replace(batch) => {
                 let mut next = kv.replace()?;
-                // The rows of the other replacements are migrated while the writes go on.
+                // The rows of the other replacements are migrated while writes continue.
                 if number.is_multiple_of(2) {
                     next.separate_values()?;
                 }

@@ -178,7 +178,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// A process whose tracer is killed would go on, and one that is killed ends its tracer.
+    /// Killing the tracer would leave the process running; killing the process also ends its tracer.
     pub(crate) fn kill(&mut self) {
         if let Some(writer) = self.writer.take()
             && self.process.try_wait().is_ok_and(|ended| ended.is_none())

@@ -215,7 +215,7 @@ impl Shared {
                 Some(_) if !crate::never_sent(status) => NotBegun::NotSent.mark(status.clone()),
                 Some(_) | None => status.clone(),
             };
-            // Whoever waited may have gone meanwhile.
+            // The caller may be gone by now.
             let _ = waiting.reply.send(Err(status));
         }
     }
@@ -223,7 +223,7 @@ impl Shared {
     fn answer(&self, reply: wire::Reply) {
         let waiting = self.lock().calls.remove(&reply.id);
         if let Some(waiting) = waiting {
-            // Whoever waited may have gone meanwhile.
+            // The caller may be gone by now.
             let _ = waiting.reply.send(result_of(reply));
         }
     }

@@ -155,8 +155,8 @@ impl RealFile {
         }
     }
 
-    /// How much of a transfer counts: a direct one that stopped inside a block goes on from the block's start,
-    /// because the rest would not be aligned.
+    /// The bytes of a transfer that count as done. Direct I/O that stopped inside a block resumes at the
+    /// block's start, because the rest would be unaligned.
     fn progress(&self, transferred: usize) -> usize {
         match self.caching {
             Caching::Buffered => transferred,

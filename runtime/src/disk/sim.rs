@@ -1,11 +1,11 @@
-//! A disk in memory that records every change, so that a test can cut the power at any moment of its history, kill the
-//! process, and plan faults.
+//! An in-memory disk that records every change, so that a test can cut the power at any point in its history,
+//! kill the process, and schedule faults.
 //!
-//! Owns files, names and their history. Deterministic: nothing depends on time, addresses or other randomness than
-//! the seed of a crash. Thread-safe: a call is one step under one lock.
+//! Owns files, names and their history. Deterministic: nothing depends on time, addresses or any randomness
+//! but the seed of a crash. Thread-safe: a call is one step under one lock.
 //!
-//! Lifecycle: `SimDisk` -`history`-> `History` -`crash`-> `DiskImage` -`with_image`-> `SimDisk`. What is open on the old
-//! disk goes on there and never touches the new one.
+//! Lifecycle: `SimDisk` -`history`-> `History` -`crash`-> `DiskImage` -`with_image`-> `SimDisk`. Files open
+//! on the old disk keep using it and never affect the new one.
 
 use super::{Disk, DiskFile, DiskUsage, OpenMode};
 use crate::sync::{
@@ -112,21 +112,21 @@ impl SimDisk {
         self
     }
 
-    /// What `usage` tells as the device's identity; 1 unless told.
+    /// Sets the device id that `usage` reports. Default 1.
     #[must_use]
     pub fn with_device(self, device: u64) -> Self {
         self.state().device = device;
         self
     }
 
-    /// What `read_cached_at` finds; [`SimCache::Tracked`] unless told.
+    /// Sets what `read_cached_at` finds. Default [`SimCache::Tracked`].
     #[must_use]
     pub fn with_cache(self, cache: SimCache) -> Self {
         self.state().cache = cache;
         self
     }
 
-    /// How a slow call passes its time; it blocks its thread unless told.
+    /// Sets how a slow call waits. By default it blocks its thread.
     #[must_use]
     pub fn with_delay(self, delay: impl Fn(Duration) + Send + Sync + 'static) -> Self {
         *lock(&self.0.delay) = Delay(Arc::new(delay));

@@ -28,7 +28,7 @@ pub(super) struct Content {
     allocated_pages: u64,
 }
 
-/// A part of a range that lies in one page.
+/// The part of a range within one page.
 struct Span {
     page: usize,
     /// Within the page.

@@ -110,8 +110,8 @@ impl History {
         self.crashes_from(end).unsynced()
     }
 
-    /// The process is killed after `events[..end]`: everything stays visible, not all of it durable, and the history
-    /// goes on with its events kept.
+    /// Kills the process after `events[..end]`: everything stays visible, though not all of it is durable,
+    /// and the history continues with its events kept.
     pub fn kill(&self, end: usize) -> SimDisk {
         let visible = self.crashes_from(end).visible;
         SimDisk::resume(self.base.clone(), visible.reachable(), self.events[..end].to_vec())
@@ -176,7 +176,7 @@ impl<'h> CrashCursor<'h> {
         Some(event)
     }
 
-    /// Goes on until `end` events have happened.
+    /// Advances until `end` events have happened.
     pub fn advance_to(&mut self, end: usize) {
         assert!(self.position <= end && end <= self.events.len(), "a moment ahead, within the history");
         while self.position < end {

@@ -1,7 +1,7 @@
-//! Files and directories at one moment.
+//! Files and directories at one point in time.
 //!
-//! Nodes have numbers, so that a file keeps its identity when its name changes, as it does for whoever has it open.
-//! Copies share contents and directories until one of them changes.
+//! Nodes are numbered, so that a renamed file keeps its identity, as it does for an open handle. Copies share
+//! contents and directories until one of them changes.
 
 use super::{
     content::Content,
