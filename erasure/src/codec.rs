@@ -14,8 +14,8 @@ use crate::{
 /// Bytes of parity that `verify` computes at a time: small enough for any stack and for the first-level cache.
 const VERIFY_BYTES: usize = 8192;
 
-/// Encodes, rebuilds and verifies stripes of `k` data and `m` parity slots. Stateless after it is made; share it
-/// or make it anew, as is easier.
+/// Encodes, rebuilds and verifies stripes of `k` data and `m` parity slots. Immutable once created; share it
+/// or create another, whichever is easier.
 #[derive(Clone, Debug)]
 pub struct Codec {
     k: u8,

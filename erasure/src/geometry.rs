@@ -1,4 +1,4 @@
-//! Where the bytes of a chunk lie in its stripes and shards. Pure arithmetic.
+//! The location of a chunk's bytes in its stripes and shards. Pure arithmetic.
 //!
 //! ```text
 //! chunk     |------------ stripe 0 ------------|------------ stripe 1 ------------|-- last, short --|
@@ -6,14 +6,15 @@
 //! shard i   | unit of stripe 0 | unit of stripe 1 | .. | short unit |
 //! ```
 //!
-//! A full stripe has units of `stripe_unit` bytes. The last stripe may be short: its unit is a k-th of what is
-//! left, rounded up to [`UNIT_ALIGN`], so that a small chunk uses all its drives; its trailing data units may then
-//! be cut or empty. Coding pads them with zeros to the unit's length; padding is never stored or checksummed.
-//! Parity units are whole.
+//! A full stripe has units of `stripe_unit` bytes. The last stripe may be short: its unit is a k-th of the
+//! remainder, rounded up to [`UNIT_ALIGN`], so that a small chunk uses all its drives. Its trailing data
+//! units may then be partial or empty. Coding pads them with zeros to the unit's length; padding is never
+//! stored or checksummed. Parity units are always complete.
 //!
-//! Invariants (property tests hold them against a byte-by-byte model):
+//! Invariants (property tests check them against a byte-by-byte model):
 //!  - every byte of the chunk is in exactly one data unit, in order;
-//!  - all stripes but the last are full, so a unit's offset in its shard does not depend on the chunk's length.
+//!  - all stripes but the last are full, so a unit's offset in its shard is independent of the chunk's
+//!    length.
 
 use crate::slots::SLOTS_MAX;
 

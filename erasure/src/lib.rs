@@ -1,7 +1,7 @@
 //! Reed-Solomon codec over GF(2^8), stripe geometry and coding kernels.
 //!
-//! Owns the arithmetic of a stripe: how parity follows from data, which survivors rebuild which slots, and where
-//! a chunk's bytes lie in its shards. Knows no I/O, no clock, no randomness, and allocates nothing.
+//! Owns the arithmetic of a stripe: how parity is computed from data, which survivors rebuild which slots,
+//! and where a chunk's bytes are in its shards. Uses no I/O, clock or randomness, and does not allocate.
 //!
 //! The code is frozen with the disk format: polynomial 0x11d, systematic, byte-identical to
 //! `reed-solomon-erasure` (`galois_8`), which stays as the tests' oracle.

@@ -247,7 +247,7 @@ mod tests {
         map.pgs.insert(PgId(1), group(vec![own(5), own(1), own(3)]));
         assert_eq!(crowded_slots(&map, &profile, &written([2, 1, 3])), [SlotIndex(0)]);
         assert_eq!(crowded_slots(&map, &profile, &written([5, 1, 3])), []);
-        // The group itself has no more room: a chunk that lies where it should is not crowded.
+        // The group itself has no more room: a chunk on its assigned drives is not crowded.
         map.pgs.insert(PgId(1), group(vec![own(1), own(2), own(3)]));
         assert_eq!(crowded_slots(&map, &profile, &written([1, 2, 3])), []);
         map.pgs.clear();

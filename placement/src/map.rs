@@ -1,6 +1,8 @@
-//! The cluster map: who is in the cluster and where chunks may go. Replicated by group 0, local on every node.
+//! The cluster map: the cluster's members and where chunks may be placed. Replicated by group 0; every node
+//! has a copy.
 //!
-//! A value, not a service: whoever changes it makes the next one and proposes it with the epoch it was made from.
+//! A value, not a service: to change it, a caller builds the next map and proposes it with the epoch it is
+//! based on.
 
 mod difference;
 mod kept;
@@ -69,12 +71,12 @@ pub enum Stage {
     Retired,
 }
 
-/// Storage classes with profiles of their own, and the drives that are set apart for profiles.
+/// Storage classes with their own profiles, and the drives that are reserved for profiles.
 ///
-/// A profile lies on the drives that have its label; one without a label, on those that have none.
+/// A profile uses the drives with its label; a profile without a label uses the unlabelled drives.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Classes {
-    /// `None`: the class has had a profile, so that versions may still lie there. STANDARD has `default_profile`.
+    /// `None`: the class once had a profile, so it may still hold versions. STANDARD uses `default_profile`.
     pub profiles: BTreeMap<StorageClass, Option<ProfileId>>,
     pub profile_labels: BTreeMap<ProfileId, String>,
     pub drive_labels: BTreeMap<DriveId, String>,
@@ -146,7 +148,7 @@ pub enum DriveState {
     Draining,
     /// Given up for good: its number never comes back.
     Out,
-    /// It has not answered for long: what it had is made again elsewhere, and it is taken back when it answers.
+    /// Unresponsive for a long time: its shards are rebuilt elsewhere, and it is taken back when it responds.
     Lost,
 }
 

@@ -1,8 +1,8 @@
-//! Slots on their way from one drive to another: what a map begins, gives up and ends, and which shards have to go along.
+//! Slot moves between drives: which moves a map starts, cancels and finishes, and which shards must follow.
 //!
-//! Pure, as the plan is. Whoever leads the cluster carries the steps out: a slot that moves takes new shards at `next`, older ones
-//! follow, and once no chunk names the old drive any more `next` becomes `current`. Each step raises the interval of its placement
-//! group, so that a writer with an older map is found out.
+//! No I/O, like the plan. The cluster's leader executes the steps: a moving slot takes new shards at `next`,
+//! older shards follow, and once no chunk references the old drive, `next` becomes `current`. Each step
+//! raises the interval of its placement group, so that a writer with a stale map is detected.
 
 use crate::{
     crowding::{change, margin, reverse_crowding_moves},
@@ -375,7 +375,7 @@ mod tests {
         assert!(begin_moves(&mut map));
         let now = map.pgs[&id].slots[slot];
         assert!(now.current == current && now.next.is_some() && now.next != next, "{now:?}");
-        // What had arrived already goes on.
+        // A shard that had already arrived must move again.
         assert_eq!(
             displaced_slots(&map, &written).first(),
             Some(&(SlotIndex(u8::try_from(slot).unwrap()), next.unwrap()))

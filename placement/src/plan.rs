@@ -1,9 +1,9 @@
-//! Acting sets for new PGs, and the smallest list of moves that mends and balances those that exist.
+//! Acting sets for new PGs, and the shortest list of moves that repairs and balances existing ones.
 //!
-//! Owns the decision only: whoever carries a plan out paces the moves, and asks again after every change of the
+//! Only decides: the caller that executes a plan paces the moves, and plans again after every change of the
 //! map. Deterministic: the same map gives the same plan.
 //!
-//! What is decided, in this order:
+//! The goals, in order:
 //!  - a slot on a drive that is out, or on none, gets a drive; a slot on a draining drive leaves it;
 //!  - no domain holds more than m slots of a PG, if the cluster allows;
 //!  - no drive has more slots than it has space for, if that is known;
@@ -11,7 +11,8 @@
 //!  - no drive holds more than [`EXCESS_PERCENT`] above its share of the bytes, if those are known;
 //!  - drives carry slots by weight, within [`GAP_PERCENT`] or [`GAP_SLOTS`] of each other.
 //!
-//! Each profile is planned by itself, on the drives with its label: a slot of one profile may hold far more than a slot of another.
+//! Each profile is planned separately, on the drives with its label, because slots of different profiles may
+//! differ greatly in size.
 //!
 //! Invariants: the drives of a PG are distinct; a slot that is already moving is never moved again.
 

@@ -201,7 +201,7 @@ impl Ballot {
                         && !voters.contains(to)
                         && self.crowding_instead(*group, *to, *from) <= self.crowding(*group, *from)
                 };
-                // A vote that is given anew anyway may as well go elsewhere.
+                // A vote that is newly assigned anyway can just as well go elsewhere.
                 let new = |group: &GroupId| !self.present[group].contains(from);
                 let group =
                     self.voters.keys().copied().filter(gives).max_by_key(|id| (new(id), Reverse(*id)));

@@ -1,4 +1,4 @@
-//! Storage classes, and the state of a version that lies in an archive.
+//! Storage classes, and the state of an archived version.
 
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};

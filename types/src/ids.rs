@@ -80,7 +80,7 @@ counted! {
     Sequence(u64);
     /// Of a document that group 0 keeps: no other document, and no earlier state of this one, has the same.
     Revision(u64);
-    /// How often a node's replica of one group was made anew.
+    /// How many times a node's replica of one group was recreated.
     Incarnation(u32);
     /// Position of a shard in its stripe: `0..k` carry data, `k..k + m` carry parity.
     SlotIndex(u8);

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LockMode {
-    /// Whoever has the right to it may end it earlier.
+    /// A user with the permission may end it early.
     Governance,
     /// Nobody ends it earlier.
     Compliance,

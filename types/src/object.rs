@@ -49,7 +49,7 @@ pub struct ObjectMetadata {
     pub lock: Lock,
     /// `None`: the bytes are kept as they are.
     pub seal: Option<Seal>,
-    /// `None`: it lies in no archive, whatever its class is called.
+    /// `None`: the version is not archived, whatever the name of its class.
     pub archived: Option<Archived>,
     /// From feature level 5 on, for versions that are replicated.
     pub lineage: Option<Box<Lineage>>,

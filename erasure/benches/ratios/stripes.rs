@@ -1,4 +1,4 @@
-//! What is coded: shapes of stripes, and the memory that they lie in.
+//! The benchmark inputs: stripe shapes, and the memory that holds them.
 
 use std::{
     fmt,
@@ -76,7 +76,7 @@ pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// Page-aligned memory for stripes, whose units lie one after the other as they do in a row buffer.
+/// Page-aligned memory for stripes, with consecutive units as in a row buffer.
 pub(crate) struct Pool(Vec<u8>);
 
 impl Pool {

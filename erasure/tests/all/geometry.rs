@@ -5,7 +5,7 @@
 use ashlar_erasure::{Geometry, GeometryError, Piece, UNIT_ALIGN};
 use proptest::prelude::*;
 
-/// Where one byte of a chunk lies.
+/// The location of one byte of a chunk.
 type BytePosition = (u32, u8, u32);
 
 /// The place of every byte: rows are cut off the chunk one after the other and dealt out to the slots.

@@ -25,7 +25,7 @@ impl Dice {
     }
 }
 
-/// Sets one to three fields anew. `bytes` has a header.
+/// Changes one to three fields. `bytes` has a header.
 pub(crate) fn mutate(bytes: &mut [u8], dice: &mut Dice) {
     for _ in 0..=dice.below(3) {
         match dice.below(6) {

@@ -122,9 +122,9 @@ fn compress_one(chaining: &mut [u32; 4], message: &[Block]) {
     }
 }
 
-/// The `i`th step of a round. It waits for `b`, the result of the step before, so what counts is how many instructions lie
-/// between: four or five, as long as all else is summed up first. The two halves of the function G have no bit in common
-/// and can be added apart, so that only one of them waits.
+/// The `i`th step of a round. It depends on `b`, the previous step's result, so the dependency chain sets the
+/// speed: four or five instructions, if everything else is summed first. The two halves of the function G
+/// have no bit in common and can be added separately, so that only one of them waits.
 #[inline(always)]
 fn step([a, b, c, d]: [u32; 4], words: &[u32; 16], round: usize, i: usize) -> [u32; 4] {
     let (early, late) = match round {

@@ -26,7 +26,7 @@ pub(super) struct Piece {
 #[derive(Debug)]
 pub(super) struct Stream<H: BlockHash> {
     progress: Mutex<Progress<H>>,
-    /// Told when a piece was taken or hashed. Only the caller waits for it.
+    /// Notified when a piece is taken or hashed. Only the caller waits on it.
     changed: Notify,
 }
 

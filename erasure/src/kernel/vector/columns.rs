@@ -9,11 +9,11 @@ use crate::slots::SLOTS_MAX;
 /// A cache line of every x86-64 processor.
 const LINE: usize = 64;
 
-/// How many inputs lie between the one that is loaded and the one that is asked for, in the order of loading.
+/// The prefetch distance: how many inputs ahead of the one being loaded, in load order.
 ///
-/// Units of a stripe usually lie a multiple of 4 KiB apart, so that their columns compete for the eight or twelve
-/// places of one set of the first-level cache. Asking a fixed number of bytes ahead in every input at once would throw
-/// out lines of a wide code before they are used.
+/// Units of a stripe are usually a multiple of 4 KiB apart, so their columns compete for the eight or twelve
+/// ways of one L1 cache set. With a wide code, prefetching a fixed number of bytes ahead in every input at
+/// once would evict lines before they are used.
 const INPUTS_AHEAD: usize = 4;
 
 /// Coefficients made ready for a kernel, and the way to multiply by them.
