@@ -119,7 +119,7 @@ impl MoveScan {
         self.parts.is_empty()
     }
 
-    /// Fails if no part could go on; the next step repeats their pages.
+    /// Fails if no part could advance; the next step retries their pages.
     pub(crate) async fn step(&mut self, context: &Context) -> Result<(), String> {
         if planted(Plant::MovedUnseen) {
             self.parts.clear();

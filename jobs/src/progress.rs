@@ -5,7 +5,7 @@ use ashlar_runtime::sync::lock;
 use ashlar_types::MapEpoch;
 use std::{collections::VecDeque, sync::Mutex, time::Duration};
 
-/// What lies further back says little of the rate now.
+/// Older samples say little about the current rate.
 const WINDOW: Duration = Duration::from_secs(120);
 
 /// Work that has not advanced for so long has no estimated end.
@@ -114,7 +114,7 @@ mod tests {
         progress.note(at(20), 900);
         let rate = progress.rate().unwrap();
         assert_eq!((rate.shards_per_second, rate.ends_in), (10.0, at(90)));
-        // Another loss: the rate begins anew.
+        // Another loss resets the rate.
         progress.note(at(30), 5000);
         assert_eq!(progress.rate(), None);
         progress.note(at(40), 4000);

@@ -126,7 +126,7 @@ impl Job<Context> for Transfers {
         let is_waiting = self.kind == TransferKind::Transition
             && shared.failed == u64::from(limit)
             && map.live_profiles().any(|(profile, _)| !store.has_safe_place(profile));
-        // The runner backs off, so a long queue is not read in vain.
+        // The runner backs off, which avoids useless reads of a long queue.
         match last_failure.as_ref().filter(|_| is_waiting) {
             Some(example) => Err(format!("transitions are waiting, such as {example}").into()),
             None => Ok(Step::More),

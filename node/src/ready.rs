@@ -31,7 +31,7 @@ struct ReadyNode {
     drives: Vec<String>,
 }
 
-/// Written to a temporary name and renamed, so that whoever sees the file sees all of it.
+/// Writes to a temporary name and renames it, so that a reader never sees a partial file.
 pub fn write(
     disk: &dyn Disk,
     path: &Path,

@@ -1,8 +1,8 @@
-//! Whether a machine is fit to be a node, before it is one.
+//! Checks whether a machine is suitable as a node, before it becomes one.
 //!
-//! What is seen and what is thought of it are apart: `system` reads the kernel's files and never writes, `flush` and `peer`
-//! measure, and the rules of `judge` are pure. Devices are only read; the file that is written lies in a mounted
-//! file system and has no name.
+//! Observation is separate from evaluation: `system` reads the kernel's files and never writes, `flush` and
+//! `peer` measure, and the rules in `judge` are pure. Devices are only read; the one file that is written is
+//! an unnamed file in a mounted file system.
 
 use crate::{
     finding::State,

@@ -1,7 +1,7 @@
-//! The kernel's files: `/proc`, `/sys` and `/run`, below a root that a test can make up.
+//! The kernel's files: `/proc`, `/sys` and `/run`, below a root that a test can replace.
 //!
-//! A file that is not there or may not be read gives `None`: machines differ in what they have, and whoever judges says
-//! that something is not known.
+//! A missing or unreadable file gives `None`: machines differ in what they provide, and the rules then report
+//! the value as unknown.
 
 use std::{
     fs,

@@ -1,4 +1,4 @@
-//! Whoever looks up the id of a finding in the documents finds it.
+//! The id of every finding is documented.
 
 use ashlar_preflight::finding::Check;
 use std::{fs, path::Path};

@@ -120,7 +120,7 @@ pub(super) fn completion<'a>(parts: impl Iterator<Item = (&'a str, maud::Markup)
 pub(super) async fn multipart(visit: &Visit, verb: &str) -> Result<Reply> {
     let (request, document) = match (verb, visit.has("upload")) {
         ("begin", _) => {
-            // The condition at the end decides; this saves sending a large file in vain.
+            // The condition on completion decides; this check only avoids a useless large upload.
             if !visit.has("replace")
                 && visit.client.send(Request::head(visit.object("")?), String::new()).await.is_ok()
             {

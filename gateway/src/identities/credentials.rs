@@ -67,7 +67,7 @@ impl Identities {
         self.user(user).await?.map(|rights| of_user("", String::new(), rights, Scope::default())).transpose()
     }
 
-    /// The rights of a user for work that goes on without a request, with the Denies of the user's last login.
+    /// A user's rights for work that runs without a request, with the Denies of the user's last login.
     pub(crate) async fn standing_rights(&self, user: &str) -> Result<Credentials, Rejected> {
         let own = self.user(user).await?.ok_or(Rejected::NoSuchKey)?;
         let Some(provider) = &own.state.provider else {

@@ -22,7 +22,7 @@ use std::sync::Arc;
 #[error("{why}")]
 pub struct Failure {
     pub why: String,
-    /// A store is down or busy. The version is not at fault, and stays PENDING.
+    /// A store is down or busy. The version is not the cause, and stays PENDING.
     pub is_outage: bool,
     /// The destination bucket does not exist.
     #[serde(skip)]

@@ -32,7 +32,7 @@ pub enum RewrapError {
     Change(#[from] ChangeError),
 }
 
-/// The operator is about to erase the old key: no node may go on encrypting with it, now or after a restart.
+/// The operator is about to erase the old key: no node may still encrypt with it, now or after a restart.
 pub(super) async fn check_nodes(member: &Member) -> Result<wire::RewrapKeysReply, RewrapError> {
     let survey = Survey::take(member, survey::Ask::ThoseUp).await;
     survey.allows_rewrap().map_err(RewrapError::Keys)?;

@@ -189,7 +189,7 @@ impl<H: Host> Instance<H> {
         }
     }
 
-    /// A record that cannot be stored costs repeated work after a restart, so the job goes on.
+    /// A failure to store the record only repeats work after a restart, so the job continues.
     async fn store_if_due(&self, work: &mut Work<H>) {
         let spec = self.spec();
         let is_due = work.stored.is_none_or(|stored| self.now() >= stored + spec.store_every);

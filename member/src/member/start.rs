@@ -41,7 +41,7 @@ use futures_util::future::BoxFuture;
 use std::{path::PathBuf, sync::Arc};
 use tokio::sync::{Mutex, watch};
 
-/// Who this node is to others, and how it goes on proving it.
+/// This node's identity, and the renewal of its certificate.
 pub struct Secured {
     pub identity: RpcIdentity,
     pub renewal: Arc<Renewal>,

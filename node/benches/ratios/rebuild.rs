@@ -1,7 +1,7 @@
-//! How fast a lost drive of twelve is made again, what that costs, and what clients feel meanwhile.
+//! How fast one lost drive of twelve is rebuilt, what that costs, and how it affects clients.
 //!
-//! The drives are in memory, in one node, coded 4+2. The other side of the first rows is a bare loop over the same drives and
-//! calls, which reads four shards, makes one of them and writes it.
+//! The drives are in memory, in one node, coded 4+2. The baseline of the first rows is a bare loop over the
+//! same drives and calls, which reads four shards, computes one from them and writes it.
 
 use crate::{
     clients::{connected, make_objects, send},

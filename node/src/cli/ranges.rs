@@ -111,7 +111,7 @@ impl Merge {
                 Ok(reply) if reply.moves_left == 0 => return Ok(reply),
                 Ok(reply) => progress(&reply),
                 Err(error) if is_refusal(&error) => return Err(error),
-                // The node may be restarting; the work goes on without it.
+                // The node may be restarting; the work continues without it.
                 Err(error) => format!("no answer, retrying: {error:#}"),
             };
             if text != shown {

@@ -157,7 +157,7 @@ async fn follow(admin: &Admin) -> anyhow::Result<()> {
             Ok((None, _)) => break,
             Ok((Some(_), text)) => text,
             Err(error) if is_refusal(&error) || shown.is_empty() => return Err(error),
-            // The node may be restarting; the work goes on without it.
+            // The node may be restarting; the work continues without it.
             Err(error) => format!("no answer, retrying: {error:#}"),
         };
         if text != shown {

@@ -167,7 +167,7 @@ pub(super) async fn follow(
                 format!("{slots} slots left; {work}")
             }
             Err(error) if is_refusal(&error) => return Err(error),
-            // The node may be restarting; the work goes on without it.
+            // The node may be restarting; the work continues without it.
             Err(error) => format!("no answer, retrying: {error:#}"),
         };
         if shown.is_none_or(|at| clock.monotonic() >= at + PROGRESS) {

@@ -463,7 +463,8 @@ impl Ports {
     }
 }
 
-/// The name of a port in metrics and responses. A wildcard address gives way to the host by which peers reach the node.
+/// The name of a port in metrics and responses. A wildcard address is replaced with the host by which peers
+/// reach the node.
 fn label(config: &Config, address: SocketAddr) -> Arc<str> {
     let rpc = config.rpc_advertise.clone().unwrap_or_else(|| config.rpc_listen.to_string());
     match rpc.rsplit_once(':') {

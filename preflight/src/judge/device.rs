@@ -27,7 +27,7 @@ const PLATTER_MIN_NS: u64 = 1_000_000;
 const BLOCK_BYTES: u64 = 4096;
 /// A hard disk takes some 10 ms. Ten times that is load, or a fault.
 const SLOW_NS: u64 = 100_000_000;
-/// Voters of metadata groups answer after a flush of their log, and whoever wants to lead waits this long for them; see
+/// Voters of metadata groups respond after flushing their log, and a candidate waits this long for them; see
 /// `RaftSettings::election_min`.
 const ELECTION_NS: u64 = 500_000_000;
 
@@ -117,8 +117,8 @@ fn sectors(place: &Place, device: &Device) -> Finding {
     Finding::ok(Check::Sectors, about, seen)
 }
 
-/// The kernel sends flushes to what it takes for a write-back cache only, and whoever writes `queue/write_cache` changes
-/// what it takes it for, not the device (`Documentation/ABI/stable/sysfs-block`).
+/// The kernel sends flushes only to a cache that it treats as write-back. Writing `queue/write_cache` changes
+/// the kernel's view, not the device (`Documentation/ABI/stable/sysfs-block`).
 fn write_cache(place: &Place, device: &Device) -> Finding {
     let about = place.path.display();
     let disks = device.disks();
@@ -203,7 +203,7 @@ fn flush(place: &Place, flushes: &Flushes) -> Finding {
     Finding::ok(Check::Flush, about, seen)
 }
 
-/// Drives that lie on one disk: it takes them all with it.
+/// Finds drives that share a disk, whose failure loses them all.
 pub fn shared(places: &[Place]) -> Vec<Finding> {
     let drives: Vec<&Place> = places.iter().filter(|place| place.role == Role::Drive).collect();
     let found = drives.iter().enumerate().filter_map(|(number, place)| {

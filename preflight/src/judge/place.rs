@@ -1,4 +1,4 @@
-//! Directories of a node: whether they are there, on what they lie, and how much fits.
+//! A node's directories: whether they exist, what they are stored on, and their capacity.
 
 use crate::{
     finding::{Check, Finding},

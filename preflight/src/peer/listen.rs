@@ -27,7 +27,7 @@ const SEND_TIME_MAX: Duration = Duration::from_secs(3);
 /// After the system refused a connection, for want of open files for example.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 
-/// Answers until it is dropped. `told` hears of each machine that was measured.
+/// Answers until it is dropped. Calls `told` for each machine that was measured.
 pub async fn answer_all(
     env: &Env,
     system: &System,
@@ -44,7 +44,7 @@ pub async fn answer_all(
         let Ok(place) = Arc::clone(&places).try_acquire_owned() else { continue };
         let (env, system, turn, told) = (env.clone(), system.clone(), Arc::clone(&turn), Arc::clone(&told));
         running.push(env.tasks.clone().spawn("preflight-answer", async move {
-            // Whoever breaks off has seen why.
+            // A caller that disconnects already knows the reason.
             if answer(&env, &system, &mut *connection, caller.ip(), &turn).await.is_ok() {
                 told(caller);
             }

@@ -65,7 +65,7 @@ async fn measure(env: &Env, system: &System, peer: &Address) -> Result<Measured,
     let address = found.ok_or_else(|| Answer::Nameless("the name resolves to no address".into()))?;
     let mut connection = within(env, CONNECT_TIME, env.net.connect(address)).await?;
     let connection = &mut *connection;
-    // Whoever listens there and is no preflight waits for more, or hangs up.
+    // A listener that is not a preflight waits for more data, or disconnects.
     let greeted = within(env, ANSWER_TIME, greet(connection)).await;
     let (peer_mtu, own) = greeted.map_err(|_| Answer::Stranger)?;
     let (round_trip, clock_ahead_ms) = within(env, ANSWER_TIME, ask_time(env, connection)).await?;

@@ -35,7 +35,7 @@ pub struct Device {
     pub kernel_cache: Option<Cache>,
     /// What the device said of its cache, where the driver tells.
     pub device_cache: Option<Cache>,
-    /// What a RAID or a mapped device lies on.
+    /// The devices underlying a RAID or a mapped device.
     pub parts: Vec<Device>,
 }
 
@@ -62,7 +62,7 @@ pub enum Cache {
 }
 
 impl Device {
-    /// The devices at the bottom: itself, or those that it lies on.
+    /// The lowest-level devices: this one, or those underlying it.
     pub fn disks(&self) -> Vec<&Device> {
         if self.parts.is_empty() { vec![self] } else { self.parts.iter().flat_map(Device::disks).collect() }
     }
