@@ -77,7 +77,8 @@ def upgrades(hosts: Hosts, playbooks: Playbooks, store: Store, new: Package) -> 
     with store.load("upgrade"):
         output = playbooks.play("upgrade.yml")
     assert builds(hosts) == [new.build] * 3
-    assert "Restarted n1, n2, n3 with 0." in output, output
+    version = run("dpkg-deb", "--field", new.path, "Version").strip()
+    assert f"Restarted n1, n2, n3 with {version}, in place of 0.1.0." in output, output
     before = processes(hosts.all)
     output = playbooks.play("upgrade.yml")
     assert not changed(output)
