@@ -13,11 +13,8 @@ use ashlar_proto::admin as wire;
 use ashlar_s3api::{administration::Caller, http_date::parse_iso};
 use ashlar_types::{
     BucketName, Feature, Timestamp,
-    history::BucketRef,
     tenant::{Limit, Limits},
 };
-use futures_util::future::OptionFuture;
-use std::collections::BTreeMap;
 use tonic::Status;
 
 /// Below this rate, clients time out while their socket buffers drain.
@@ -132,31 +129,18 @@ impl Admin {
         let user = own.map(str::to_owned).or(Some(request.user.clone()).filter(|user| !user.is_empty()));
         let after = request.after().rsplit_once('/').map(|(user, bucket)| UsedBy::new(user, bucket));
         let query = UsageQuery { period, name: name.clone(), user, after };
-        let mut found = BTreeMap::from_iter(running.system_query(ask::Usage { query: query.clone() }).await?);
         let is_current = name == period.name(now);
-        // As in `limits`, a tenant's calls take turns.
-        let turn = own.filter(|_| is_current).map(|own| running.store.exclude_creation(own));
-        let _turn = OptionFuture::from(turn).await;
-        if is_current && running.has(Feature::History) {
+        let found = if is_current && running.has(Feature::History) {
             // An empty or deleted bucket can have history, although the period has no stored row for it.
-            for row in running.system_query(ask::BucketRows).await? {
-                let info = &row.info;
-                let shown = match row.deletion() {
-                    Some(_) => BucketRef::Id(info.id).to_string(),
-                    None => info.name.to_string(),
-                };
-                let by = UsedBy::new(&info.owner, &shown);
-                let is_selected = query.user.as_ref().is_none_or(|user| *user == info.owner);
-                if is_selected && query.after.as_ref().is_none_or(|after| *after < by) {
-                    found.entry(by).or_default();
-                }
-            }
-        }
+            running.system_query(ask::UsageOfAllBuckets { query }).await?
+        } else {
+            running.system_query(ask::Usage { query }).await?
+        };
         if found.is_empty() && request.after().is_empty() && !request.user.is_empty() {
             running.system_query(ask::User { id: request.user }).await?.ok_or(ChangeError::NoSuchUser)?;
         }
         let next =
-            found.keys().nth(limit - 1).map(|by| format!("{}/{}", by.user, by.bucket)).unwrap_or_default();
+            found.get(limit - 1).map(|(by, _)| format!("{}/{}", by.user, by.bucket)).unwrap_or_default();
         let rows = found.into_iter().take(limit).map(|(UsedBy { user, bucket }, used)| wire::UsageRow {
             user,
             bucket,

@@ -92,6 +92,7 @@ questions! {
     Rights { query: crate::rights::RightsQuery } => Rights(crate::rights::RightsAnswer);
     Limits { user: String } => Limits(ashlar_types::tenant::Limits);
     Usage { query: crate::tenants::UsageQuery } => Usage(Vec<(crate::tenants::UsedBy, crate::tenants::Used)>);
+    UsageOfAllBuckets { query: crate::tenants::UsageQuery } => Usage(Vec<(crate::tenants::UsedBy, crate::tenants::Used)>);
     Users => Users(Vec<query::UserRow>);
     Policies => Policies(Vec<service::PolicyDocument>);
 }

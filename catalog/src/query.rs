@@ -315,6 +315,10 @@ pub enum Query {
         from: BucketId,
         limit: u32,
     },
+    /// Group 0: `Usage`, with an empty row for each active or deleted bucket that has none.
+    UsageOfAllBuckets {
+        query: crate::tenants::UsageQuery,
+    },
 }
 
 /// Bytes of a version, as its client counts them.
@@ -396,6 +400,7 @@ impl Query {
             | Self::Targets
             | Self::Histories { .. }
             | Self::Usage { .. }
+            | Self::UsageOfAllBuckets { .. }
             | Self::Remotes
             | Self::Replication { .. }
             | Self::Queued { .. }

@@ -57,7 +57,10 @@ impl Query {
             }
             Self::Site { .. } => Some(Feature::Sites),
             Self::Limits { .. } | Self::Usage { .. } => Some(Feature::Tenants),
-            Self::History { .. } | Self::Past { .. } | Self::Histories { .. } => Some(Feature::History),
+            Self::History { .. }
+            | Self::Past { .. }
+            | Self::Histories { .. }
+            | Self::UsageOfAllBuckets { .. } => Some(Feature::History),
             Self::Archive => Some(Feature::MetadataArchive),
             Self::Remotes => Some(Feature::Remotes),
             Self::Replication { query } => Some(of_replication(query)),

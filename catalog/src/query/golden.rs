@@ -167,6 +167,17 @@ fn questions() -> Vec<(Query, &'static str)> {
             "0343 05 0106 00",
         ),
         (Query::Histories { from: BUCKET, limit: 9 }, "0344 ac02 09"),
+        (
+            Query::UsageOfAllBuckets {
+                query: crate::tenants::UsageQuery {
+                    period: crate::tenants::Period::Day,
+                    name: "n".into(),
+                    user: None,
+                    after: None,
+                },
+            },
+            "0345 00 016e 00 00",
+        ),
     ]
 }
 

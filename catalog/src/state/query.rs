@@ -79,6 +79,7 @@ impl<'a> Reader<'a> {
             },
             Query::Limits { user } => Answer::Limits(self.limits(user)?),
             Query::Usage { query } => Answer::Usage(self.usage(query)?),
+            Query::UsageOfAllBuckets { query } => Answer::Usage(self.usage_of_all_buckets(state, query)?),
             Query::Archive => Answer::Archive(Box::new(self.archive()?)),
             Query::Users => Answer::Users(self.users()?),
             Query::Settings => Answer::Settings(self.settings()?),

@@ -1,7 +1,7 @@
 //! Group 0: applies and reads the rows of [`crate::tenants`].
 
 use super::{
-    StateError,
+    StateError, StateMachine,
     apply::{Applied, Apply},
     identities::row_key,
     query::Reader,
@@ -17,6 +17,7 @@ use ashlar_types::{
     Timestamp,
     tenant::{Limit, Limits},
 };
+use std::collections::BTreeMap;
 
 fn period_key(period: Period, name: &str) -> Vec<u8> {
     tables::identity(if period == Period::Day { tables::DAILY_USAGE } else { tables::MONTHLY_USAGE }, name)
@@ -105,5 +106,17 @@ impl Reader<'_> {
             let (user, bucket) = std::str::from_utf8(key.get(prefix.len()..)?).ok()?.split_once('\0')?;
             Some((UsedBy::new(user, bucket), used))
         })
+    }
+
+    pub(super) fn usage_of_all_buckets(
+        &self,
+        state: &StateMachine,
+        query: &UsageQuery,
+    ) -> Result<Vec<(UsedBy, Used)>, StateError> {
+        let mut rows = BTreeMap::from_iter(self.usage(query)?);
+        for by in state.owners.selected(&*state.kv, query)? {
+            rows.entry(by).or_default();
+        }
+        Ok(rows.into_iter().take(USAGE_PAGE).collect())
     }
 }

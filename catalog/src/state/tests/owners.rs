@@ -4,9 +4,11 @@
 use super::fixture::Group;
 use crate::{
     command::{Command, Done, Outcome, Refusal, SystemCommand},
+    history::{Deletion, DirectoryCommand},
     query::{Answer, BucketPhase, BucketRow, Query},
+    tenants::{Period, UsageQuery, UsedBy},
 };
-use ashlar_types::{BucketId, BucketName, Feature, GroupId, service::User};
+use ashlar_types::{BucketId, BucketName, Feature, GroupId, Timestamp, service::User};
 use proptest::{collection::vec, prelude::*};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,6 +70,39 @@ fn a_bucket_that_comes_before_the_delete_of_its_owner_keeps_it() {
     assert_eq!(delete(&mut group, "me"), refused);
     run(&mut group, SystemCommand::RemoveBucket { bucket }).unwrap();
     assert_eq!(delete(&mut group, "me"), Ok(Done::Nothing));
+}
+
+#[test]
+fn usage_pages_follow_the_deletion_and_recovery_of_buckets() {
+    let mut group = raised();
+    raise(&mut group, Feature::History.level());
+    for user in USERS {
+        make(&mut group, user).unwrap();
+    }
+    let [bucket, ..] = [("first", "me"), ("second", "me"), ("third", "you")].map(|(name, owner)| {
+        let bucket = reserve(&mut group, name, owner).unwrap();
+        run(&mut group, SystemCommand::ActivateBucket { bucket }).unwrap();
+        bucket
+    });
+    let page = |group: &Group, user: Option<&str>, after: Option<UsedBy>| {
+        let query = UsageQuery { period: Period::Day, name: "n".into(), user: user.map(Into::into), after };
+        let Answer::Usage(rows) = group.query(Query::UsageOfAllBuckets { query }) else { panic!("no usage") };
+        Vec::from_iter(rows.iter().map(|(by, _)| format!("{}/{}", by.user, by.bucket)))
+    };
+    assert_eq!(page(&group, None, None), ["me/first", "me/second", "you/third"]);
+
+    let command = DirectoryCommand::Retain(Deletion { number: 1, time: Timestamp(1) });
+    run(&mut group, SystemCommand::History { bucket, command }).unwrap();
+    assert_eq!(page(&group, Some("me"), None), ["me/second", "me/sthree-1"]);
+    assert_eq!(page(&group, None, Some(UsedBy::new("me", "second"))), ["me/sthree-1", "you/third"]);
+    assert!(page(&group, Some("me"), Some(UsedBy::new("me", "sthree-1"))).is_empty());
+    let active = Query::BucketPage { owner: "me".into(), prefix: "s".into(), after: String::new(), limit: 9 };
+    assert!(matches!(group.query(active), Answer::Buckets(rows) if rows.len() == 1));
+
+    let command = DirectoryCommand::Recover { name: name("back"), owner: "you".into() };
+    run(&mut group, SystemCommand::History { bucket, command }).unwrap();
+    assert_eq!(page(&group, None, None), ["me/second", "you/back", "you/third"]);
+    assert_eq!(page(&group, Some("you"), None), ["you/back", "you/third"]);
 }
 
 #[test]
