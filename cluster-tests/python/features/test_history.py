@@ -142,6 +142,26 @@ def test_a_listed_change_restores_an_overwritten_key(cluster, bucket):
     assert bucket.contents() == {"key": b"1"}
 
 
+def test_undelete_does_not_pass_off_an_older_object_as_the_deleted_one(cluster, bucket):
+    bucket.history("--keep", "off", "--yes")
+    bucket.put("overwritten", "deleted")
+    bucket.snapshot("create", "early")
+    bucket.put("overwritten", body=b"never in a snapshot")
+    bucket.delete("overwritten", "deleted")
+    cluster.cli("undelete", bucket.uri, "--yes")
+    assert bucket.contents() == {"deleted": b"old"}
+
+
+def test_a_job_skips_a_key_that_was_deleted_again(cluster, bucket):
+    bucket.s3.put_bucket_versioning(Bucket=bucket.name, VersioningConfiguration={"Status": "Enabled"})
+    bucket.lose("once", "twice")
+    with paused_jobs(cluster):
+        cluster.cli("undelete", bucket.uri, "--yes", "--no-wait")
+        bucket.delete("twice")
+    assert "skipped twice" in text(cluster, "bucket", "history", bucket.name, "--wait")
+    assert bucket.contents() == {"once": b"old"}
+
+
 def test_times_select_changes(cluster, bucket):
     bucket.lose("early")
     middle = bucket.snapshot("create")
@@ -292,6 +312,7 @@ def test_a_purge_frees_what_the_reports_show(cluster, bucket):
     purged = cluster.cli("purge", f"{bucket.uri}/secret", "--yes")
     assert purged["preview"]["bytes"] == purged["job"]["bytes"] == size // 2
     assert list(bucket.contents(alias)) == ["secrets"]
+    until("the audit log", lambda: len(bucket.audited("PurgeHistory")), equals=1)
     cluster.refused("nothing to purge", "purge", f"{bucket.uri}/secret", "--yes")
     cluster.cli("jobs", "run", "history-limits")
     until("the end of the warning", warnings, equals=[])

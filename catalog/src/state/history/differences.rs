@@ -99,6 +99,10 @@ impl Reader<'_> {
         );
         let mut is_passing = |row: &[u8], value: &[u8]| -> Result<bool, StateError> {
             let (id, change) = (parse_change(row)?.2, decode::<ChangeRecord>(Table::Changes, value)?);
+            // The key's last object was the successor of this one, and history does not have it.
+            if found.is_none() && matches!(change.kind, ChangeKind::Overwritten | ChangeKind::Appended) {
+                return Ok(false);
+            }
             if found.as_ref().is_some_and(|(later_id, later)| {
                 change.sequence < later.sequence
                     || change.kind == ChangeKind::Appended

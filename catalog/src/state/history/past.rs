@@ -128,7 +128,10 @@ impl Reader<'_> {
     ) -> Result<bool, StateError> {
         match current {
             Some(current) => Ok(current.trace().since > since),
-            None => Ok(self.change_after(bucket, key, since)?.is_some()),
+            // A delete marker on top of another one records no change.
+            None => Ok(self.change_after(bucket, key, since)?.is_some()
+                || crate::state::query::newest_noncurrent(self.kv, bucket, key)?
+                    .is_some_and(|marker| marker.trace().since > since)),
         }
     }
 
