@@ -160,9 +160,12 @@ pub(super) async fn restore(visit: &Visit, verb: &str) -> Result<Reply> {
     }
     let found = preview(visit, verb).await?;
     if found.next.is_empty() && found.restore + found.replace + found.remove == 0 {
-        return Err(Problem::invalid(
-            "There is nothing to restore: the objects are already as they would be.",
-        ));
+        let reasons = found.warnings.join(". Note: ");
+        return Err(Problem::invalid(if reasons.is_empty() {
+            "There is nothing to restore."
+        } else {
+            &reasons
+        }));
     }
     let (button, command, field) = if verb == "rollback" {
         ("Roll back", "bucket rollback", "to")
