@@ -91,7 +91,14 @@ pub(crate) async fn replace(
         let entry = json!({ "step": step, "fingerprint": fingerprint, "without": without });
         running.gateway.audit.note(json!({ "ReplaceCa": entry }));
     }
-    let warnings = without.iter().filter(|node| running.ca_stage(**node).is_some()).map(|node| {
+    // A removed node needs no `--without`, but may have joined before its removal.
+    let map = running.map.borrow().clone();
+    let members = ca_members(&map);
+    let left_out = map
+        .nodes
+        .keys()
+        .filter(|node| step == "finish" && (without.contains(node) || !members.contains(node)));
+    let warnings = left_out.filter(|node| running.ca_stage(**node).is_some()).map(|node| {
         format!("node {node} has the new CA's key, so it is not locked out; if it was stolen, replace the CA again")
     });
     Ok(wire::ReplaceCaReply {

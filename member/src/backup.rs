@@ -42,7 +42,8 @@ const MANIFEST: &str = "backup.json";
 const FORMAT_VERSION: u32 = 1;
 const LOCK: &str = "lock";
 /// The identity files. Other nodes do not accept the node without them.
-pub const IDENTITY: [&str; 5] = ["node.json", "tls.json", "entry", "drives.json", roster::FILE];
+pub const IDENTITY: [&str; 5] = ["node.json", CERTIFICATES, "entry", "drives.json", roster::FILE];
+pub const CERTIFICATES: &str = "tls.json";
 const FILE_MAX: u64 = 256 << 20;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -150,6 +151,8 @@ impl Member {
     #[ashlar_runtime::boxed]
     pub async fn back_up(&self, dir: &Path, kept: Kept) -> Result<BackupSummary, BackupError> {
         let disk = Arc::clone(&self.env.disk);
+        // The caller has no right to the key of a CA that the node gets while the groups are copied.
+        let certificates = read(&*disk, &self.data_dir.join(CERTIFICATES))?;
         let cluster = self.identity.cluster.to_string();
         let _lock = claim(&*disk, dir, &cluster)?;
         if Manifest::load(&*disk, dir)?.is_some() && self.is_held().await {
@@ -165,8 +168,11 @@ impl Member {
             copies.push(copy.map_err(|source| BackupError::Group { group, source })?);
         }
         check_layout(&*self.metadata, &map, still).await?;
-        for name in IDENTITY {
+        for name in IDENTITY.into_iter().filter(|name| *name != CERTIFICATES) {
             copy_file(&*disk, &self.data_dir.join(name), dir, name)?;
+        }
+        if let Some(bytes) = certificates {
+            write_file(&*disk, &bytes, dir, CERTIFICATES)?;
         }
         finish(
             &*disk,
@@ -318,9 +324,12 @@ impl Manifest {
 }
 
 pub fn copy_file(disk: &dyn Disk, from: &Path, dir: &Path, name: &str) -> Result<(), BackupError> {
-    let Some(bytes) = read(disk, from)? else { return Ok(()) };
+    read(disk, from)?.map_or(Ok(()), |bytes| write_file(disk, &bytes, dir, name))
+}
+
+fn write_file(disk: &dyn Disk, bytes: &[u8], dir: &Path, name: &str) -> Result<(), BackupError> {
     let path = dir.join(name);
-    write_durably(disk, &dir.join(format!("{name}.new")), &path, &bytes)
+    write_durably(disk, &dir.join(format!("{name}.new")), &path, bytes)
         .map_err(|source| BackupError::Io { path, source })
 }
 

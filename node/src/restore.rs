@@ -119,10 +119,7 @@ fn follow_restore(env: &Env, home: Home<'_>, from: &Path, known: &Identity) -> R
         age::set_aside(disk, data_dir, &data_dir.join("metadata"))
             .map_err(|source| BackupError::Io { path: data_dir.to_owned(), source })?;
     }
-    // The restored state may be older than a replacement of the CA.
-    if !identity::has_locked_out(disk, data_dir, from, known.cluster) {
-        identity::certify(env, known, home, from)?;
-    }
+    identity::certify(env, known, home, from)?;
     Ok(restored.store(known, disk, data_dir)?)
 }
 

@@ -276,6 +276,17 @@ def test_the_old_ca_is_locked_out_and_a_node_that_was_down_returns(ashlar, folde
         cluster.cli(*join, token, node=new)
         assert cluster.step("status", node=new)["stage"] == "finished"
 
+        # A node that never had the old CA refuses it too, also if it has lost all but its certificates.
+        cluster.kill(new)
+        home = cluster.nodes[new].folder
+        certificates = (home / "data/tls.json").read_bytes()
+        shutil.rmtree(home / "data")
+        (home / "data").mkdir()
+        (home / "data/tls.json").write_bytes(certificates)
+        restored = run(ashlar, "restore", "node", folder / "backup", "--config", home / "node.toml")
+        assert "keeps its CA" in restored.stderr
+        assert (home / "data/tls.json").read_bytes() == certificates
+
 
 @release
 @pytest.mark.parametrize("is_confirmed", [False, True])
@@ -376,6 +387,19 @@ def test_the_playbook_with_local_connections(ashlar, folder):
         assert play("-e", "ashlar_lock_out=host0")[1][1:] == ["finished"] * 2
         stolen, second, third = (cluster.step("status", node=node)["fingerprint"] for node in range(3))
         assert stolen != second == third
+
+
+@release
+def test_finish_names_a_removed_node_that_has_the_new_key(ashlar):
+    with Nodes(ashlar, nodes=4) as cluster:
+        cluster.step("start")
+        for node in (1, 2, 3):
+            cluster.join_ca(node)
+        assert [node["stage"] for node in cluster.step("status")["nodes"]] == ["joined"] * 4
+        cluster.kill(3)
+        until("the removal", lambda: cluster.run("node", "remove", "4", "--yes").returncode, equals=0)
+        until("three members", lambda: len(cluster.step("status")["nodes"]), equals=3)
+        assert "node 4 has the new CA's key" in str(cluster.step("finish")["warnings"])
 
 
 @release

@@ -123,6 +123,7 @@ impl JoinServiceTrait for JoinService {
                     issued_ms: issued.at.0,
                     expires_ms: issued.expires.0,
                     is_unconfirmed: certificates.replacement.is_unconfirmed,
+                    retired: certificates.replacement.retired.iter().map(|ca| ca.0.to_vec().into()).collect(),
                 }))
             }
             Err(Refusal::BadToken) => Err(bad_token()),

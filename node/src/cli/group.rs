@@ -173,6 +173,10 @@ impl Recover {
                 counted(lost.len(), "node"),
                 nodes(&lost)
             );
+            eprintln!(
+                "A node that a replacement of the CA has locked out also reaches no others. If they are running, do \
+                 not recover: run `ashlar cluster replace-ca join` here."
+            );
         }
         let words = format!("recover group {}", self.group);
         eprint!("Type `{words}` to continue: ");

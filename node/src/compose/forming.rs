@@ -131,6 +131,8 @@ impl Shared {
             return Err(malformed());
         }
         let seed: [u8; 32] = reply.authority_key[..].try_into().map_err(|_| malformed())?;
+        let retired = reply.retired.iter().map(|ca| ca[..].try_into().map(Fingerprint));
+        let retired = retired.collect::<Result<_, _>>().map_err(|_| malformed())?;
         let certificates = Certificates {
             authority: Authority::restore(cluster, NodeKey::from_seed(seed)?, reply.authority.to_vec()),
             key,
@@ -139,7 +141,7 @@ impl Shared {
                 at: Timestamp(reply.issued_ms),
                 expires: Timestamp(reply.expires_ms),
             },
-            replacement: Replacement { is_unconfirmed: reply.is_unconfirmed, ..Replacement::default() },
+            replacement: Replacement { is_unconfirmed: reply.is_unconfirmed, retired, previous: None },
         };
         let map: ClusterMap = ashlar_member::shards::wire::decode(&reply.map).map_err(|_| malformed())?;
         let numbers = reply

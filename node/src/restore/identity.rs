@@ -5,7 +5,7 @@
 
 use super::Home;
 use ashlar_member::{
-    backup::{BackupError, IDENTITY, copy_file},
+    backup::{BackupError, CERTIFICATES, IDENTITY, copy_file},
     cluster::{
         earlier_policies::EarlierPolicies,
         entry::Entry,
@@ -44,7 +44,8 @@ pub(super) fn recover(env: &Env, home: Home<'_>, from: &Path) -> Result<Identity
         Err(error) => return Err(error),
     }
     // `node.json` goes last, because it marks the identity as complete.
-    for name in IDENTITY.iter().rev() {
+    let keeps_ca = has_locked_out(&*env.disk, home.data_dir, from, maker.cluster);
+    for name in IDENTITY.into_iter().rev().filter(|name| !keeps_ca || *name != CERTIFICATES) {
         copy_file(&*env.disk, &from.join(name), home.data_dir, name)?;
     }
     Ok(maker)
@@ -58,19 +59,22 @@ pub(super) fn reissue(env: &Env, home: Home<'_>, from: &Path) -> Result<Identity
     Ok(identity)
 }
 
-/// Gives the node a new key, and a certificate from the authority in `from`.
+/// Gives the node a new key, and a certificate from the authority in `from`, unless it has locked out that one.
 pub(super) fn certify(
     env: &Env,
     identity: &Identity,
     home: Home<'_>,
     from: &Path,
 ) -> Result<(), BackupError> {
+    if has_locked_out(&*env.disk, home.data_dir, from, identity.cluster) {
+        return Ok(());
+    }
     let certificates = Certificates::load(&*env.disk, from, identity.cluster)?;
     Ok(certificates.reissue(env, identity.node)?.store(&*env.disk, home.data_dir)?)
 }
 
 /// Whether the node in `data_dir` has locked out a CA of `from`. A node without readable certificates has not.
-pub(super) fn has_locked_out(disk: &dyn Disk, data_dir: &Path, from: &Path, cluster: ClusterId) -> bool {
+fn has_locked_out(disk: &dyn Disk, data_dir: &Path, from: &Path, cluster: ClusterId) -> bool {
     let load = |dir: &Path| Certificates::load(disk, dir, cluster).ok();
     load(data_dir).zip(load(from)).is_some_and(|(own, restored)| own.has_locked_out(&restored))
 }

@@ -176,6 +176,12 @@
     daemon_reload: true
   throttle: 1
 
+# Such a host cannot reach the restored node, so the wait below would time out.
+- name: Stop if a host has kept its CA
+  ansible.builtin.fail:
+    msg: "The metadata is restored, and the nodes are started. {{ ashlar_identity_restored.stderr }}"
+  when: "'keeps its CA' in ashlar_identity_restored.stderr | default('')"
+
 - name: Wait until the node reports the restore
   ansible.builtin.command:
     argv: "{{ ['ashlar', 'status'] + ashlar_admin }}"
