@@ -4,6 +4,10 @@ use super::format::BatchNumber;
 use crate::raft::types::{LogId, RaftEntry};
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
+/// The memory of a cached entry beyond its encoded command: two `Arc`s, with room for the decoded command, as the
+/// allocator rounds them. It is several times the size of a small command.
+const CACHED_OVERHEAD_BYTES: usize = 512;
+
 /// Which use of which segment: segments are used one after the other, and counted as long as the log is open.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct UseNumber(pub(super) u64);
@@ -32,6 +36,10 @@ pub(super) struct Slot {
 impl Slot {
     fn is_flushed(&self, flushed: BatchNumber) -> bool {
         self.place.is_some_and(|place| place.batch <= flushed)
+    }
+
+    fn cached_bytes(&self) -> usize {
+        self.cached.as_ref().map_or(0, |_| self.len as usize + CACHED_OVERHEAD_BYTES)
     }
 }
 
@@ -78,19 +86,20 @@ impl Slots {
     }
 
     pub(super) fn push(&mut self, id: LogId, len: u32, entry: Arc<RaftEntry>) {
-        self.cached_bytes += len as usize;
+        let slot = Slot { id, place: None, cached: Some(entry), len };
+        self.cached_bytes += slot.cached_bytes();
         self.bytes += u64::from(len);
-        self.slots.push_back(Slot { id, place: None, cached: Some(entry), len });
+        self.slots.push_back(slot);
     }
 
-    /// Forgets the bodies of the oldest flushed entries until the rest takes no more than `limit` bytes.
+    /// Forgets the bodies of the oldest flushed entries until the rest takes at most `limit` bytes of memory.
     pub(super) fn evict(&mut self, flushed: BatchNumber, limit: usize) {
         while self.cached_bytes > limit
             && let Some(slot) = self.slots.get_mut(self.uncached)
             && slot.is_flushed(flushed)
         {
+            self.cached_bytes -= slot.cached_bytes();
             slot.cached = None;
-            self.cached_bytes -= slot.len as usize;
             self.uncached += 1;
         }
     }
@@ -115,9 +124,7 @@ impl Slots {
 
     fn forget(&mut self, slot: &Slot) {
         self.bytes -= u64::from(slot.len);
-        if slot.cached.is_some() {
-            self.cached_bytes -= slot.len as usize;
-        }
+        self.cached_bytes -= slot.cached_bytes();
     }
 
     /// Those of a range of indexes that are kept.
@@ -177,6 +184,17 @@ mod tests {
         slots.purge(20, |_| ());
         assert!(slots.last().is_none() && slots.first().is_none());
         assert_eq!((slots.cached_bytes, slots.bytes()), (0, 0));
+    }
+
+    #[test]
+    fn small_entries_count_with_their_overhead() {
+        let mut slots = Slots::default();
+        for index in 0..1000 {
+            push(&mut slots, index);
+            place(&mut slots, index);
+        }
+        slots.evict(BatchNumber(1000), 2000);
+        assert_eq!(cached(&slots), [997, 998, 999]);
     }
 
     #[test]
