@@ -318,6 +318,27 @@ def test_a_purge_frees_what_the_reports_show(cluster, bucket):
     until("the end of the warning", warnings, equals=[])
 
 
+@pytest.mark.release(part="features")
+def test_a_full_cluster_keeps_history_and_says_what_a_purge_frees(new_cluster):
+    cluster = new_cluster(nodes=1, capacity="512 MiB", bootstrap=("--profile", "1+1", "--groups", "1"))
+    bucket, body = Bucket(cluster), bytes(16 << 20)
+
+    def warning():
+        found = json.loads(cluster.run("status").stdout)["verdict"]["warnings"]
+        return next((warning for warning in found if warning["code"] == "history-takes-space"), None)
+
+    bucket.put("key", body=b"first")
+    until("a full cluster", lambda: error(bucket.s3.put_object, Bucket=bucket.name, Key="key", Body=body))
+    bucket.delete("key")
+    cluster.cli("jobs", "run", "history-limits")
+    found = until("the warning", warning)
+    assert (bucket.name in found["what"], "ashlar purge" in found["to_do"]) == (True, True)
+    assert min(change["size"] for change in bucket.changes()) == len(b"first")
+    cluster.cli("purge", bucket.uri, "--yes")
+    cluster.cli("jobs", "run", "history-limits")
+    until("the end of the warning", warning, equals=None)
+
+
 def test_the_reports_show_the_history_of_deleted_buckets(cluster, bucket):
     def used(name):
         rows = cluster.cli("usage", "--user", "root", "--bucket", name)["rows"]

@@ -277,8 +277,9 @@ def test_the_old_ca_is_locked_out_and_a_node_that_was_down_returns(ashlar, folde
         assert cluster.step("status", node=new)["stage"] == "finished"
 
         # A node that never had the old CA refuses it too, also if it has lost all but its certificates.
-        cluster.kill(new)
         home = cluster.nodes[new].folder
+        until("the roster on its drive", (home / "drive0/roster.json").exists)
+        cluster.kill(new)
         certificates = (home / "data/tls.json").read_bytes()
         shutil.rmtree(home / "data")
         (home / "data").mkdir()
