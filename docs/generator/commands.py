@@ -25,7 +25,7 @@ class Help:
 
 
 def read_help(program: Path, words: list[str]) -> Help:
-    text = subprocess.check_output([program, *words, "--help"], env={}, text=True)
+    text = subprocess.check_output(["ashlar", *words, "--help"], executable=program, env={}, text=True)
     about, _, rest = text.partition("Usage: ")
     usage, *sections = re.split(r"\n\n(?=\S)", rest.rstrip())
     lists: dict[str, dict[str, str]] = {}
