@@ -239,9 +239,10 @@ def test_the_old_ca_is_locked_out_and_a_node_that_was_down_returns(ashlar, folde
         cluster.reads(ROOT_KEYS, BUCKET)
 
         # It is connected when the others finish.
-        cluster.step("start")
+        unused = cluster.step("start")["tokens"][1]
         cluster.join_ca(1)
         assert cluster.step("finish", "--without", "3")["warnings"] == []
+        cluster.refused("create a new one", *CA, "join", "--peer", cluster.peer(), "--token", unused, node=2)
         is_locked_out(0)
         assert error(cluster.s3(node=2).put_object, Bucket=BUCKET, Key="stolen") == "ServiceUnavailable"
         cluster.s3().put_object(Bucket=BUCKET, Key="later", Body=body)

@@ -156,8 +156,13 @@ impl Member {
         &self,
         step: impl FnOnce(&Certificates) -> Result<Option<Certificates>, StepError>,
     ) -> Result<(), StepError> {
+        let was_joined = self.renewal.current().stage() == Some(Stage::Joined);
         if self.renewal.change(step)? {
             let current = self.renewal.current();
+            // `start` has also made tokens for the nodes that are now locked out.
+            if was_joined && current.stage() != Some(Stage::Joined) {
+                self.ca_tokens.clear();
+            }
             let (fingerprint, stage) = (current.authority.fingerprint(), current.stage().map(Stage::name));
             tracing::info!(%fingerprint, stage, "the replacement of the CA changed its stage");
         }

@@ -16,6 +16,10 @@ impl Tokens {
         tokens.insert(hash, now + LIFETIME);
     }
 
+    pub(crate) fn clear(&self) {
+        lock(&self.0).clear();
+    }
+
     /// Uses a token up. Returns whether it was valid.
     pub(crate) fn redeem(&self, hash: &[u8; 32], now: Duration) -> bool {
         lock(&self.0).remove(hash).is_some_and(|expires| expires > now)

@@ -43,8 +43,8 @@ impl CaService for Handover {
         let Offer { authority, previous, is_unconfirmed } = self.renewal.current().offer();
         if !self.tokens.redeem(&authority.token_hash(&request.get_ref().token), self.env.clock.monotonic()) {
             return Err(Status::permission_denied(
-                "the token is mistyped, used or expired, or this node did not create it since its last start: create a \
-                 new one with `ashlar cluster replace-ca token`",
+                "the token is mistyped, used or expired, or this node did not create it since its last start and the \
+                 last `finish`: create a new one with `ashlar cluster replace-ca token`",
             ));
         }
         tracing::info!(fingerprint = %authority.fingerprint(), "gave the CA to the holder of a token");
