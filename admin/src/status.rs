@@ -74,7 +74,11 @@ pub fn of(running: &Running) -> wire::StatusReply {
         placement_groups: u32::try_from(map.pgs.len()).unwrap_or(u32::MAX),
         warnings: verdict.warnings.iter().map(ToString::to_string).collect(),
         feature_level: map.feature_level,
-        metadata: running.jobs.copies.told(running.env.clock.monotonic()),
+        // The job that copies the metadata notices a second node only at its next pass.
+        metadata: match map.nodes.len() {
+            1 => running.jobs.copies.told(running.env.clock.monotonic()),
+            _ => String::new(),
+        },
         archive: running.archive_status(),
         history: crate::history::space::totals(running),
         verdict: Some(verdict_to_wire(running, verdict)),

@@ -349,7 +349,7 @@ fn nodes(seen: &Seen, warnings: &mut Vec<Warning>) {
             Warning::new(
                 "node-down",
                 format!("node {id} ({}) does not answer", node.rpc),
-                "start it, or check its network connection",
+                "start it, or check its network connection; if it is running, look for `refused` in the log",
             )
             .with("node", id),
         );

@@ -1,7 +1,13 @@
 //! `ashlar cluster`: init, join, bootstrap, token, settings, set, restripe.
 
-use super::{Admin, parse_duration, print_json, print_warnings, restripe::Restripe, s3_uri};
-use ashlar_member::cluster::{group_count, settings::FAILURE_DOMAIN, upkeep::AUDIT_BUCKET};
+use super::{
+    Admin, connection::is_not_found, parse_duration, print_json, print_warnings, restripe::Restripe, s3_uri,
+};
+use ashlar_member::cluster::{
+    group_count,
+    settings::FAILURE_DOMAIN,
+    upkeep::{AUDIT_BUCKET, NO_BUCKET},
+};
 use ashlar_proto::admin as wire;
 use ashlar_types::Feature;
 use clap::{Args, Subcommand};
@@ -220,6 +226,16 @@ impl Set {
         }
         let request = wire::SetSettingRequest { key: self.key, value, force: self.force };
         let reply = self.admin.change(request).await?;
+        if reply.key == AUDIT_BUCKET
+            && reply.value != NO_BUCKET
+            && let Err(error) = self.admin.ask(wire::BucketStatsRequest { bucket: reply.value.clone() }).await
+            && is_not_found(&error)
+        {
+            print_warnings(&[format!(
+                "bucket {} does not exist, so nothing is copied until you create it",
+                reply.value
+            )]);
+        }
         if self.admin.json {
             return print_json(&reply);
         }

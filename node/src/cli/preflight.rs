@@ -102,7 +102,7 @@ impl Preflight {
         } else {
             print_text(&report.text())?;
         }
-        if let Some(data_dir) = request.data_dir.as_deref() {
+        if let Some(data_dir) = request.data_dir.as_deref().filter(|dir| dir.exists()) {
             keep(&env, &report, data_dir);
         }
         Ok(if report.state == State::Failed { ExitCode::from(FAILED) } else { ExitCode::SUCCESS })
