@@ -328,7 +328,7 @@ def test_a_full_cluster_keeps_history_and_says_what_a_purge_frees(new_cluster):
         return next((warning for warning in found if warning["code"] == "history-takes-space"), None)
 
     bucket.put("key", body=b"first")
-    until("a full cluster", lambda: error(bucket.s3.put_object, Bucket=bucket.name, Key="key", Body=body))
+    assert any(error(bucket.s3.put_object, Bucket=bucket.name, Key="key", Body=body) for _ in range(512 // 16))
     bucket.delete("key")
     cluster.cli("jobs", "run", "history-limits")
     found = until("the warning", warning)
