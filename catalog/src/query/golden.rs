@@ -336,8 +336,8 @@ fn compare<T: Serialize + serde::de::DeserializeOwned + PartialEq + std::fmt::De
 fn every_question_has_its_bytes() {
     let tags: Vec<u8> = questions().iter().map(|(query, _)| encode(query)[1]).collect();
     let retired = 23;
-    assert_eq!(tags, (0..=68).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
-    let beyond = decode::<Query>(&[FORMAT_VERSION, 69]);
+    assert_eq!(tags, (0..=69).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
+    let beyond = decode::<Query>(&[FORMAT_VERSION, 70]);
     assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
     compare(questions());
 }
