@@ -177,6 +177,7 @@ def test_the_past_is_no_website(site, past):
 
 
 def test_a_deny_of_the_past_refuses_restoring_it(site, past):
+    site.admin("KeepHistory", bucket=past.bucket, keep="1h")
     past.s3.delete_object(**past.key)
     denied = [site.user(ADMIN, ("Deny", ACTION, of)) for of in (past.bucket, f"{past.bucket}/key", "other")]
     assert [site.call("Undelete", keys, bucket=past.bucket, prefix="").status for keys in denied] == [403, 403, 200]
