@@ -64,7 +64,7 @@ pub struct Settings {
     /// Longest wait for one call to metadata, or for any progress of the drives of a write or read. Default 30 s, like
     /// the time without progress after which a client's connection is closed.
     pub request_deadline: Duration,
-    /// How long to wait for a slot left behind by a short commit. Default 60 s: then repair is cheaper.
+    /// The time to wait for a slot left behind by a short commit. Default 60 s: then repair is cheaper.
     pub late_deadline: Duration,
     /// How long a failed write tries to delete its own shards before it leaves them to the garbage rows. Default 30 s.
     pub cleanup_deadline: Duration,

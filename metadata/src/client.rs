@@ -58,7 +58,7 @@ struct Inner {
     silent: ReadMostly<BTreeSet<NodeId>>,
 }
 
-/// What is known about a group from earlier replies.
+/// The facts about a group that earlier replies gave.
 #[derive(Clone, Copy, Debug, Default)]
 struct Known {
     leader: Option<NodeId>,

@@ -25,7 +25,7 @@ pub(super) struct ReplicaLog {
     pub(super) state: State,
     /// The newest state is written with the next batch, whatever that is made for.
     pub(super) dirty: bool,
-    /// Where the newest state record is stored; `None` before the first.
+    /// The segment use that holds the newest state record; `None` before the first.
     pub(super) state_at: Option<UseNumber>,
     /// What is purged as soon as the state machine is durable.
     pub(super) purging: Option<LogId>,

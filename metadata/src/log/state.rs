@@ -52,7 +52,7 @@ pub(super) struct State {
     pub(super) starved: bool,
 }
 
-/// Where the search for entries to move resumes.
+/// The position at which the search for entries to move resumes.
 #[derive(Clone, Copy, Debug)]
 struct Search {
     used: UseNumber,
@@ -68,7 +68,7 @@ struct Pending {
     done: Done,
 }
 
-/// What to notify once a call is durable.
+/// The waiter to notify once a call is durable.
 pub(super) enum Done {
     Nobody,
     Appended { callback: IOFlushed<RaftTypes>, watched: Watched, last: LogId },

@@ -77,8 +77,8 @@ pub(crate) struct Link {
     target: u64,
 }
 
-/// How many entries, from the first, each replica has acknowledged to a leader. Under another vote it may
-/// have had to truncate some.
+/// The number of entries, from the first, that each replica has acknowledged to a leader. Under another vote
+/// it may have had to truncate some.
 pub(crate) type Acknowledged = Arc<Mutex<BTreeMap<u64, (Vote, u64)>>>;
 
 impl RaftNetworkFactory<RaftTypes> for Network {

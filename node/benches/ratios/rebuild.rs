@@ -1,4 +1,4 @@
-//! How fast one lost drive of twelve is rebuilt, what that costs, and how it affects clients.
+//! The rebuild of one lost drive of twelve: its speed, its cost, and its effect on clients.
 //!
 //! The drives are in memory, in one node, coded 4+2. The baseline of the first rows is a bare loop over the
 //! same drives and calls, which reads four shards, computes one from them and writes it.

@@ -1,4 +1,4 @@
-//! What is sent matches what was stored, and the tables do not wait for the receiver.
+//! The sent data matches the stored data, and the tables do not wait for the receiver.
 
 use super::*;
 use ashlar_catalog::state::StateMachine;
