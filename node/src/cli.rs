@@ -507,4 +507,10 @@ mod tests {
         assert!(parses("ashlar policy attach p --group g".into()));
         assert!(!parses("ashlar policy attach p alice --group g".into()));
     }
+
+    #[test]
+    fn status_accepts_the_short_form_of_watch() {
+        let matches = command().try_get_matches_from(["ashlar", "status", "-w"]).unwrap();
+        assert!(matches.subcommand_matches("status").unwrap().get_flag("watch"));
+    }
 }

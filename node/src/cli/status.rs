@@ -31,7 +31,7 @@ pub(super) struct Status {
     #[command(flatten)]
     admin: Admin,
     /// Refresh every second until Ctrl-C. Prints one line per second if the output is not a terminal.
-    #[arg(long)]
+    #[arg(long, short)]
     watch: bool,
     /// Print only the summary and the warnings, and exit with 0 (safe), 1 (needs attention), 2 (data or
     /// writes are in danger) or 3 (the node is unreachable).
