@@ -69,6 +69,8 @@ pub(super) struct Admin {
 /// Flags that may precede the command, as in `ashlar --endpoint URL status`, and whether each takes a value.
 const BEFORE: [(&str, bool); 4] =
     [("--admin", true), ("--endpoint", true), ("--endpoint-url", true), ("--json", false)];
+/// Further flags that may precede the subcommand of `jobs`, as in `ashlar jobs --all list`.
+const BEFORE_IN_JOBS: &[(&str, bool)] = &[("--all", false), ("-a", false), ("--watch", false), ("-w", false)];
 
 /// Moves those flags after the command, where each command defines them.
 pub(super) fn flags_behind(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
@@ -76,8 +78,13 @@ pub(super) fn flags_behind(arguments: impl Iterator<Item = OsString>) -> Vec<OsS
     let (mut line, mut flags): (Vec<OsString>, Vec<OsString>) = (Vec::new(), Vec::new());
     line.extend(arguments.next());
     while let Some(argument) = arguments.peek().and_then(|argument| argument.to_str()) {
+        if line.len() == 1 && argument == "jobs" {
+            line.extend(arguments.next());
+            continue;
+        }
+        let mut known = BEFORE.iter().chain(if line.len() == 2 { BEFORE_IN_JOBS } else { &[] });
         let name = argument.split('=').next().unwrap_or_default();
-        let Some((_, takes_value)) = BEFORE.iter().find(|(flag, _)| *flag == name) else { break };
+        let Some((_, takes_value)) = known.find(|(flag, _)| *flag == name) else { break };
         let count = if *takes_value && !argument.contains('=') { 2 } else { 1 };
         flags.extend(arguments.by_ref().take(count));
     }
@@ -350,6 +357,16 @@ mod tests {
         assert_eq!(behind("ashlar --endpoint U status --check"), "ashlar status --check --endpoint U");
         assert_eq!(behind("ashlar --json --admin=S user list"), "ashlar user list --json --admin=S");
         for same in ["ashlar", "ashlar status --admin S", "ashlar --version", "ashlar --admin"] {
+            assert_eq!(behind(same), same);
+        }
+    }
+
+    #[test]
+    fn flags_of_jobs_may_precede_its_subcommand() {
+        assert_eq!(behind("ashlar jobs --all list"), "ashlar jobs list --all");
+        assert_eq!(behind("ashlar --json jobs -w -a ls"), "ashlar jobs ls --json -w -a");
+        assert_eq!(behind("ashlar jobs --admin S pause scrub"), "ashlar jobs pause scrub --admin S");
+        for same in ["ashlar jobs --all", "ashlar jobs list --all", "ashlar --all status"] {
             assert_eq!(behind(same), same);
         }
     }
