@@ -227,8 +227,9 @@ impl Replace {
                 cost.unwrap_or_default()
             ))?;
         }
-        let added = admin
-            .change(wire::AddDriveRequest {
+        let mut client = admin.open_to_change().await?;
+        let added = client
+            .call(wire::AddDriveRequest {
                 path,
                 same_device,
                 replaces: old,
@@ -241,7 +242,7 @@ impl Replace {
         if status.drives.iter().any(|drive| drive.id == old && drive.condition == "failed") {
             step = "remove";
         }
-        let cost = admin.change(request(step, false)).await.with_context(|| {
+        let cost = client.call(request(step, false)).await.with_context(|| {
             format!(
                 "the new drive was added as drive {}, but drive {old} is not replaced yet. To finish, run \
                  `ashlar drive {step} {old}` when this is resolved",

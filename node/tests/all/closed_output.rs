@@ -19,17 +19,17 @@ fn closed() -> Stdio {
 }
 
 /// The command, with both of its outputs closed.
-fn ashlar(folder: &Path, line: &str) -> Command {
+pub(crate) fn ashlar(folder: &Path, line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ashlar"));
     command.args(line.split(' ')).current_dir(folder).env_clear().stdout(closed()).stderr(closed());
     command
 }
 
 /// A server that is killed if its test fails.
-struct Server(Child);
+pub(crate) struct Server(Child);
 
 impl Server {
-    async fn start(folder: &Path, line: &str) -> Self {
+    pub(crate) async fn start(folder: &Path, line: &str) -> Self {
         let mut command = ashlar(folder, &format!("{line} --ready-file ready"));
         let (mut server, clock) =
             (Self(command.env("ASHLAR_LOG", "info").spawn().unwrap()), RealClock::new());
@@ -42,7 +42,7 @@ impl Server {
         server
     }
 
-    fn stop(mut self) {
+    pub(crate) fn stop(mut self) {
         kill_process(Pid::from_child(&self.0), Signal::TERM).unwrap();
         assert_eq!(self.0.wait().unwrap().code(), Some(0));
     }

@@ -2,4 +2,5 @@
 
 mod closed_output;
 mod drive_inspect;
+mod drive_replace;
 mod server_check;
