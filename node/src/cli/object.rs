@@ -62,14 +62,12 @@ impl Explain {
                     name => format!("{} {name:<6} ", reply.domain),
                 };
                 println!(
-                    "  slot {:<3} drive {:<4} node {:<4} {domain}{:<12} {} @{} +{}{}",
+                    "  slot {:<3} drive {:<4} node {:<4} {domain}{:<12} {}{}",
                     slot.slot,
                     slot.drive,
                     slot.node,
                     slot.state,
-                    slot.file,
-                    slot.offset,
-                    slot.len,
+                    location(slot),
                     scrubbed_ago(slot.read_since_ms)
                 );
             }
@@ -85,6 +83,14 @@ impl Explain {
     }
 }
 
+/// Where the shard starts. `len` is left out: it covers only the first extent, and a rebuilt shard often has several.
+fn location(slot: &wire::Slot) -> String {
+    match slot.file.as_str() {
+        "" => "-".to_owned(),
+        file => format!("starts at offset {} of {file}", slot.offset),
+    }
+}
+
 /// When the shard was last scrubbed, rounded up to hours or days.
 fn scrubbed_ago(since_ms: u64) -> String {
     const HOUR: u64 = 3600;
@@ -96,5 +102,17 @@ fn scrubbed_ago(since_ms: u64) -> String {
         0 => "  scrubbed within the last hour".to_owned(),
         hours @ 1..48 => format!("  scrubbed within {} hours", hours + 1),
         hours => format!("  scrubbed within {} days", hours / 24 + 1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_location_is_the_start_of_the_shard() {
+        let slot = wire::Slot { file: "3.seg".into(), offset: 4096, len: 262_144, ..Default::default() };
+        assert_eq!(location(&slot), "starts at offset 4096 of 3.seg");
+        assert_eq!(location(&wire::Slot::default()), "-");
     }
 }
