@@ -160,23 +160,9 @@ impl Recover {
                 left.voters.iter().find(|voter| voter.node == from).map_or("its address", |voter| &voter.s3);
             bail!("run this command against node {from}: on that machine, or with --endpoint {s3}");
         }
-        let lost: Vec<u32> = left
-            .voters
-            .iter()
-            .filter(|voter| voter.last_log_index.is_none())
-            .map(|voter| voter.node)
-            .collect();
         eprintln!("\nThe group will be recovered from node {from}.");
-        if !lost.is_empty() {
-            eprintln!(
-                "Changes that only {} {} had will be lost. Do not start a lost node unless it can reach node {from}.",
-                counted(lost.len(), "node"),
-                nodes(&lost)
-            );
-            eprintln!(
-                "A node that a replacement of the CA has locked out also reaches no others. If they are running, do \
-                 not recover: run `ashlar cluster replace-ca join` here."
-            );
+        if let Some(warning) = loss_warning(&left) {
+            eprintln!("{warning}");
         }
         let words = format!("recover group {}", self.group);
         eprint!("Type `{words}` to continue: ");
@@ -198,6 +184,22 @@ impl Recover {
         );
         Ok(())
     }
+}
+
+/// The warning before a recovery from the node that answered, if some voters are unreachable.
+fn loss_warning(left: &wire::SurvivorsReply) -> Option<String> {
+    let lost: Vec<u32> =
+        left.voters.iter().filter(|voter| voter.last_log_index.is_none()).map(|voter| voter.node).collect();
+    (!lost.is_empty()).then(|| {
+        format!(
+            "Changes that only {} {} had will be lost. Do not start a lost node unless it can reach node {}.\n\
+             A node that a replacement of the CA has locked out also reaches no others. If they are running, do \
+             not recover: run `ashlar cluster replace-ca join` here.",
+            counted(lost.len(), "node"),
+            nodes(&lost),
+            left.node
+        )
+    })
 }
 
 /// One line per replica, the most up to date first.
@@ -291,5 +293,15 @@ mod tests {
         assert!(text.contains("1 2") && text.contains("77") && text.ends_with("node 2 damaged"), "{text}");
         let text = line(3, &[&replica(2, "candidate", "sound", 5)], &Default::default());
         assert!(text.ends_with("no leader"), "{text}");
+    }
+
+    #[test]
+    fn a_recovery_without_some_voters_warns_of_a_replaced_ca() {
+        let voter = |node, last_log_index| wire::Survivor { node, last_log_index, ..Default::default() };
+        let warning = |voters| loss_warning(&wire::SurvivorsReply { node: 1, leader: 0, voters });
+        assert_eq!(warning(vec![voter(1, Some(9)), voter(2, Some(8))]), None);
+        let text = warning(vec![voter(1, Some(9)), voter(3, None), voter(2, None)]).unwrap();
+        assert!(text.contains(" 2 3 had will be lost") && text.contains("can reach node 1.\n"), "{text}");
+        assert!(text.contains("`ashlar cluster replace-ca join`"), "{text}");
     }
 }
