@@ -74,11 +74,7 @@ pub fn of(running: &Running) -> wire::StatusReply {
         placement_groups: u32::try_from(map.pgs.len()).unwrap_or(u32::MAX),
         warnings: verdict.warnings.iter().map(ToString::to_string).collect(),
         feature_level: map.feature_level,
-        // The job that copies the metadata notices a second node only at its next pass.
-        metadata: match map.nodes.len() {
-            1 => running.jobs.copies.told(running.env.clock.monotonic()),
-            _ => String::new(),
-        },
+        metadata: metadata_line(map.nodes.len(), running.jobs.copies.told(running.env.clock.monotonic())),
         archive: running.archive_status(),
         history: crate::history::space::totals(running),
         verdict: Some(verdict_to_wire(running, verdict)),
@@ -86,6 +82,11 @@ pub fn of(running: &Running) -> wire::StatusReply {
         restripe: super::restripe::progress(running, &map),
         domains: super::domains::list(&map, map.failure_domain()),
     }
+}
+
+/// The job that copies the metadata notices a second node only at its next pass, so its line may be outdated.
+fn metadata_line(nodes: usize, line: String) -> String {
+    if nodes == 1 { line } else { String::new() }
 }
 
 fn verdict_to_wire(running: &Running, verdict: Verdict) -> wire::Verdict {
@@ -184,5 +185,17 @@ fn group(running: &Running, map: &ClusterMap, id: GroupId) -> wire::Group {
         term: view.map_or(0, |view| view.term),
         last_applied: view.map_or(0, |view| view.last_applied),
         work: running.health.work(id).map(work_to_wire),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_single_node_reports_metadata_on_one_disk() {
+        let line = "metadata is on one disk";
+        assert_eq!(metadata_line(1, line.into()), line);
+        assert_eq!(metadata_line(2, line.into()), "");
     }
 }

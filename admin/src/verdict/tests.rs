@@ -548,3 +548,11 @@ fn an_unwritable_storage_class_shows_in_the_first_line() {
     let verdict = judge(&seen);
     assert!(verdict.writes && verdict.line.ends_with("; some writes fail"), "{verdict:?}");
 }
+
+#[test]
+fn a_node_that_does_not_answer_may_be_running_but_refused() {
+    let mut seen = cluster(6, 2);
+    down(&mut seen, [3]);
+    let warning = judge(&seen).warnings.into_iter().find(|warning| warning.code == "node-down").unwrap();
+    assert!(warning.to_do.contains("if it is running, look for `refused`"), "{warning:?}");
+}
