@@ -16,6 +16,10 @@ const BASE_BYTES: u64 = 160 * MIB;
 /// The minimum for the tables of all metadata groups. With less they write only small files.
 const TABLES_MIN: u64 = 24 * MIB;
 
+/// The part of the cache of the Raft log that the base covers, and its maximum: seconds of a busy node.
+const LOG_CACHE_BASE: u64 = 16 * MIB;
+const LOG_CACHE_MAX: u64 = 64 * MIB;
+
 /// Memory beyond this has a share for the indexes of the drives. Below, they have only their minimum.
 const INDEXES_FROM: u64 = 512 * MIB;
 
@@ -33,6 +37,8 @@ pub struct Budgets {
     pub wide_connections: usize,
     /// Caches and write buffers of metadata tables.
     pub tables: FjallMemory,
+    /// Recent entries of the Raft log.
+    pub log_cache: usize,
 }
 
 impl Budgets {
@@ -53,6 +59,7 @@ impl Budgets {
             shard_reads: ByteBudget::new(payload / 48),
             wide_connections: usize::try_from(wide).unwrap_or(usize::MAX),
             tables: FjallMemory::new(Self::tables(memory_limit)),
+            log_cache: usize::try_from(log_cache_bytes(memory_limit)).unwrap_or(usize::MAX),
         }
     }
 
@@ -82,7 +89,12 @@ impl Budgets {
 }
 
 fn payload_bytes(memory_limit: u64) -> u64 {
-    memory_limit.saturating_sub(BASE_BYTES + Budgets::drive_indexes(memory_limit))
+    let log_cache = log_cache_bytes(memory_limit).saturating_sub(LOG_CACHE_BASE);
+    memory_limit.saturating_sub(BASE_BYTES + Budgets::drive_indexes(memory_limit) + log_cache)
+}
+
+fn log_cache_bytes(memory_limit: u64) -> u64 {
+    (memory_limit / 32).min(LOG_CACHE_MAX)
 }
 
 fn connections_bytes(memory_limit: u64) -> u64 {
@@ -108,6 +120,7 @@ mod tests {
             let tables = tables_bytes(payload_bytes(limit)) - TABLES_MIN;
             let sum = BASE_BYTES
                 + tables
+                + (budgets.log_cache as u64).saturating_sub(LOG_CACHE_BASE)
                 + Budgets::drive_indexes(limit)
                 + budgets.requests.writes.limit()
                 + budgets.requests.gathering.limit()

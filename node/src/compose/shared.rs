@@ -119,8 +119,9 @@ impl Shared {
         if let Some(address) = self.twin(&identity, &start, newest_map.as_ref()).await {
             return Err(StartError::Twin { node: identity.node, address });
         }
-        let metadata =
+        let mut metadata =
             MetadataConfig::new(data_dir.join("metadata")).with_tables(self.budgets.tables.clone());
+        metadata.log.cache_bytes = self.budgets.log_cache;
         if newest_map.as_ref().is_some_and(|map| is_removed(map, identity.node)) {
             return Err(StartError::Removed { node: identity.node });
         }
