@@ -16,7 +16,7 @@ use std::sync::{
     atomic::{AtomicU64, Ordering},
 };
 
-/// Buffers that no row uses, kept for the next: what a few dozen requests hold.
+/// Unused buffers are kept for a few dozen requests, but for at most a quarter of the budget: they are not part of it.
 const IDLE_MAX_BYTES: usize = 32 << 20;
 
 /// Memory of rows: a budget in which requests take turns, row by row, and the buffers behind it.
@@ -38,7 +38,8 @@ struct LiveBytes {
 impl RowMemory {
     pub(crate) fn new(budget: ByteBudget, gauge: Gauge) -> Self {
         let live = Arc::new(LiveBytes { bytes: AtomicU64::new(0), gauge });
-        Self { pool: BufPool::new(IDLE_MAX_BYTES), budget, live }
+        let idle_max = usize::try_from(budget.limit() / 4).unwrap_or(usize::MAX).min(IDLE_MAX_BYTES);
+        Self { pool: BufPool::new(idle_max), budget, live }
     }
 
     /// An empty row with room for `capacity` bytes; `None` if others wait for memory or there is too little.
