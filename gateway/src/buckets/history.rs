@@ -161,13 +161,28 @@ impl Buckets {
         Ok(true)
     }
 
-    /// Removes the row of a deleted bucket that its home no longer has, as after a restore.
+    /// Finishes a deletion that only group 0 knows, as after a restore. The home may have the bucket open, or not at all.
     #[ashlar_runtime::boxed]
-    pub async fn forget_if_lost(&self, info: &BucketInfo, deletion: Deletion) -> Result<(), ObjectError> {
-        if self.home_history(info).await?.is_none() {
-            self.forget(info.id, deletion).await?;
+    pub async fn reconcile_deleted(&self, info: &BucketInfo, deletion: Deletion) -> Result<(), ObjectError> {
+        let Some(status) = self.home_history(info).await? else {
+            return self.forget(info.id, deletion).await.map(drop);
+        };
+        // Objects are never deleted here: group 0 may be the older one, and lack a recovery.
+        if status.settings.deleted.is_some()
+            || self.query(info.group, ask::BucketStats { bucket: info.id }).await?.counters.versions() > 0
+        {
+            return Ok(());
         }
-        Ok(())
+        // A recovery changes the row before it opens the home, so the row is read last.
+        if self.row(info.id).await?.and_then(|row| row.deletion()) != Some(deletion) {
+            return Ok(());
+        }
+        // `finish_deleted` or `finish_sealed` continues from here.
+        let seal = PartitionCommand::SealBucket { bucket: info.id };
+        match self.propose(info.group, Command::Partition(seal)).await {
+            Ok(_) | Err(ObjectError::BucketNotEmpty | ObjectError::NoSuchBucket) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     /// Whether the time for a recovery is over by the group's clock, because this node's may be wrong.

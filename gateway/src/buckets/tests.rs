@@ -5,12 +5,15 @@ use super::*;
 use ashlar_catalog::{
     MetadataError,
     command::{Entry, Outcome},
+    history::{Deletion, DirectoryCommand, HistoryCommand},
     query::{Answer, Query},
     state::StateMachine,
 };
 use ashlar_kv::{Direction, KeyRange, KvRead, MemKv, Table};
 use ashlar_placement::{ClusterMap, Group, Labels, Node, NodeState};
-use ashlar_types::{ClusterId, NodeId, RequestId, SessionId, Timestamp, service::CreateBucket};
+use ashlar_types::{
+    ClusterId, FEATURE_LEVEL, NodeId, RequestId, SessionId, Timestamp, service::CreateBucket,
+};
 use async_trait::async_trait;
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Mutex};
 
@@ -225,5 +228,37 @@ async fn what_was_meant_for_a_deleted_bucket_does_not_touch_the_next_one_of_its_
         buckets.delete(&new).await.unwrap();
         housekeeping(&metadata).await;
         assert_eq!(ask_all().await, [const { Err(ObjectError::NoSuchBucket) }; 4], "{steps} steps");
+    }
+}
+
+#[tokio::test]
+async fn a_deletion_that_a_restored_home_lacks_is_finished() {
+    // The home may also be older than the bucket's history.
+    for keep_ms in [DAY_MS, 0] {
+        let mut metadata = Metadata::new();
+        let info = metadata.gateway(None).create(mine()).await.unwrap();
+        Arc::make_mut(&mut Arc::get_mut(&mut metadata).unwrap().map).feature_level = FEATURE_LEVEL;
+        for group in [GroupId::SYSTEM, PARTITION] {
+            let raise = Command::SetFeatureLevel { level: FEATURE_LEVEL };
+            metadata.propose(group, None, raise, STEP_DEADLINE).await.unwrap().unwrap();
+        }
+        let (buckets, deletion) = (metadata.gateway(None), Deletion { number: 100, time: Timestamp(1) });
+        buckets.tell_home(&info, HistoryCommand::Default { keep_ms }).await.unwrap();
+
+        buckets.reconcile_deleted(&info, deletion).await.unwrap();
+        let status = buckets.home_history(&info).await.unwrap().unwrap();
+        assert_eq!(status.settings.deleted, None, "a bucket that is active in group 0 is left alone");
+
+        let retain = SystemCommand::History { bucket: info.id, command: DirectoryCommand::Retain(deletion) };
+        buckets.propose(GroupId::SYSTEM, Command::System(retain)).await.unwrap();
+        buckets.reconcile_deleted(&info, deletion).await.unwrap();
+        if keep_ms > 0 {
+            let status = buckets.home_history(&info).await.unwrap().unwrap();
+            assert!(status.settings.recoverable_until().is_some());
+            metadata.pass(2 * DAY_MS);
+            assert_eq!(buckets.finish_deleted(&info).await, Ok(true));
+        }
+        housekeeping(&metadata).await;
+        assert_eq!(metadata.rows(), (0, 0), "history of {keep_ms} ms");
     }
 }

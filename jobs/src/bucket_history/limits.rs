@@ -63,10 +63,12 @@ impl Job<Context> for Limits {
         }
         let mut rows = context.member.system_query(ask::BucketRows).await?;
         let again = INTERVAL + pause(rows.len());
-        let lost = Vec::from_iter(
-            rows.extract_if(.., |row| !survey.homes.contains_key(&row.info.id))
-                .filter_map(|row| row.deletion().zip(Some(row.info))),
+        let unsettled = Vec::from_iter(
+            rows.iter()
+                .filter(|row| survey.homes.get(&row.info.id).is_none_or(|home| home.deleted.is_none()))
+                .filter_map(|row| row.deletion().map(|deletion| (deletion, row.info.clone()))),
         );
+        rows.retain(|row| survey.homes.contains_key(&row.info.id));
         let mut buckets = survey.count(context, &rows).await?;
         let earlier = survey.failure.as_ref().map(|_| context.bucket_history().unwrap_or_default());
         let totals = decide(&mut buckets, earlier.as_deref());
@@ -78,11 +80,11 @@ impl Job<Context> for Limits {
         if let Some(failure) = set_budgets(context, changed, batch).await.or(survey.failure.clone()) {
             return Err(failure.into());
         }
-        self.is_idle = survey.bytes.is_empty() && lost.is_empty() && missing.is_empty();
+        self.is_idle = survey.bytes.is_empty() && unsettled.is_empty() && missing.is_empty();
         survey.keep_locked_schedules(context).await?;
-        for (deletion, info) in lost {
+        for (deletion, info) in unsettled {
             if context.member.restore_hold() == Hold::No && !context.member.is_held().await {
-                context.gateway.buckets.forget_if_lost(&info, deletion).await?;
+                context.gateway.buckets.reconcile_deleted(&info, deletion).await?;
             }
         }
         Ok(Step::Passed { again })
