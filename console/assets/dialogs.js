@@ -3,6 +3,16 @@
 import { find, token } from "./request.js";
 
 /**
+ * Aborts the multipart upload that a step has left unfinished, if there is one.
+ * @param {Element} step
+ * @returns {Promise<void>}
+ */
+export async function abortUpload(step) {
+  const abort = step.querySelector("[data-abort]")?.getAttribute("data-abort");
+  if (abort) await fetch(abort, { method: "POST", headers: { "x-token": token }, keepalive: true }).catch(console.warn);
+}
+
+/**
  * Replaces any open dialog.
  * @param {HTMLDialogElement} dialog
  */
@@ -14,8 +24,9 @@ export function open(dialog) {
     dialog.remove();
     const stopped = dialog.querySelector("[data-stopped]");
     if (stopped) sessionStorage.stopped = stopped.getAttribute("data-stopped");
-    const abort = dialog.querySelector("[data-abort]")?.getAttribute("data-abort");
-    if (abort) fetch(abort, { method: "POST", headers: { "x-token": token }, keepalive: true }).catch(console.warn);
+    // A reload would lose the ID of the upload that is being created. The form reloads after it has aborted that.
+    if (dialog.querySelector("[data-creating]")) return;
+    void abortUpload(dialog);
     if (dialog.querySelector("[data-changed]")) location.reload();
   });
   dialog.showModal();

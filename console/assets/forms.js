@@ -1,6 +1,6 @@
 // Sends forms, follows their steps, and keeps commands and reviews in step with what is typed.
 
-import { open } from "./dialogs.js";
+import { abortUpload, open } from "./dialogs.js";
 import { find, request } from "./request.js";
 import { selected } from "./tables.js";
 
@@ -68,7 +68,15 @@ async function send(form, button) {
   const first = button?.getAttribute("formaction") ?? form.getAttribute("action");
   // A form whose dialog is closed has left the document, which ends its steps.
   for (let action = first, carried = ""; action && form.isConnected; ) {
-    const { body, next } = await request(action, new URLSearchParams([...fields, ...new URLSearchParams(carried)]));
+    const step = new URLSearchParams([...fields, ...new URLSearchParams(carried)]);
+    const isLarge = step.has("large") || new URL(action, location.href).searchParams.has("large");
+    const createsUpload = form.toggleAttribute("data-creating", isLarge && !step.has("upload"));
+    const { body, next } = await request(action, step);
+    form.removeAttribute("data-creating");
+    if (!form.isConnected && (createsUpload || body.querySelector("[data-abort]"))) {
+      await abortUpload(body);
+      return location.reload();
+    }
     if (next) return location.assign(next);
     const dialog = body.querySelector(":scope > dialog");
     const following = body.querySelector("[data-next]")?.getAttribute("data-next") ?? null;

@@ -178,3 +178,32 @@ def test_a_rename_in_parts_keeps_all_of_an_object(cluster):
     assert moved["Body"].read() == body
     assert s3.head_object(Bucket="parts", Key="moved", ChecksumMode="ENABLED")["ChecksumSHA256"].endswith("-2")
     assert s3.get_object_tagging(Bucket="parts", Key="moved")["TagSet"] == [{"Key": "k l", "Value": "v+w"}]
+
+
+def test_a_copy_that_is_stopped_while_its_upload_is_created_leaves_none(cluster):
+    s3, created = fill(cluster, "stopped", {"big": b"content"}), []
+    needs_parts = """<div data-changed data-next="objects-copy?bucket=stopped&index=1" data-carried="large=big">
+        <p data-stopped="Stopped before the end."></p></div>"""
+
+    def step(route):
+        if "large=" not in route.request.post_data:
+            route.fulfill(body=needs_parts, content_type="text/html")
+            return
+        answer = route.fetch()
+        created.extend(s3.list_multipart_uploads(Bucket="stopped").get("Uploads", []))
+        ann.page.keyboard.press("Escape")
+        ann.page.wait_for_selector("dialog", state="detached")
+        route.fulfill(response=answer)
+
+    with cluster.person() as ann:
+        ann.open("objects?bucket=stopped")
+        ann.select("big")
+        ann.ask("Copy to")
+        ann.fill({"New path": "copy"})
+        ann.page.route(re.compile("objects-copy"), step)
+        ann.reach(ann.page.locator("dialog .buttons .primary"))
+        with ann.page.expect_navigation():
+            ann.page.keyboard.press("Enter")
+        ann.sees("Stopped before the end.")
+    assert [upload["Key"] for upload in created] == ["copy"]
+    assert "Uploads" not in s3.list_multipart_uploads(Bucket="stopped")
