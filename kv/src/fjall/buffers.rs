@@ -21,6 +21,8 @@ use lsm_tree::AbstractTree;
 use std::collections::VecDeque;
 
 const NO_BATCH: u64 = u64::MAX;
+/// The engine recalculates which versions are still read after this many closed snapshots. It has no call for that.
+const SNAPSHOTS_PER_RECALCULATION: usize = 10_000;
 
 /// A row as the engine stores it. One without a value is removed.
 pub(super) type StoredRow = (UserKey, Option<UserValue>);
@@ -149,6 +151,21 @@ impl Buffers {
     pub(super) fn compact(&self, table_bytes: u64) -> fjall::Result<()> {
         let obsolete_below = self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
         Ok(self.keyspace.tree.major_compact(table_bytes, obsolete_below)?)
+    }
+
+    /// Frees the flushed buffers and deletes the compacted table files that no snapshot reads.
+    ///
+    /// The engine does that only when it seals the next buffer, so each store would keep one outside the budget.
+    pub(super) fn release_old_versions(&self) -> fjall::Result<()> {
+        let tree = &self.keyspace.tree;
+        if tree.version_free_list_len() == 0 {
+            return Ok(());
+        }
+        // A version is released only after a later sequence number was published.
+        self.write(std::iter::empty())?;
+        (0..SNAPSHOTS_PER_RECALCULATION).for_each(|_| drop(self.database.snapshot()));
+        let unread_below = self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
+        Ok(tree.get_version_history_lock().maintenance(self.keyspace.path(), unread_below)?)
     }
 
     /// Fails if the engine's background thread has.

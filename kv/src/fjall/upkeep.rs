@@ -9,7 +9,6 @@ use super::{
 };
 use crate::KvError;
 use ashlar_runtime::sync::{Arc, atomic::Ordering, lock};
-use lsm_tree::AbstractTree;
 use std::collections::BTreeMap;
 
 /// A step copies this fraction of a value file: 1 MiB of 64.
@@ -173,7 +172,7 @@ impl Upkeep {
         Ok(true)
     }
 
-    /// The engine compacts and deletes table files only after writes, so an idle store would keep its removed rows.
+    /// The engine compacts only after writes, so an idle store would keep its removed rows.
     fn compact(&mut self, store: &Generation, conditions: Conditions) -> Result<bool, KvError> {
         let (inline, keyspace) = (store.inline(), &store.inline().buffers.keyspace);
         let (removed, bytes) = (store.removed_rows.load(Ordering::Relaxed), keyspace.disk_space());
@@ -190,13 +189,6 @@ impl Upkeep {
             store.removed_rows.fetch_sub(removed, Ordering::Relaxed);
             self.has_obsolete_rows = false;
             return Ok(true);
-        }
-        // A flush itself leaves one old version, which keeps no table file.
-        if keyspace.tree.version_free_list_len() > 1
-            && conditions.free_bytes >= RESERVE_BYTES
-            && !store.pins.is_open_before(u64::MAX)
-        {
-            store.settle(inline.checkpoint())?;
         }
         Ok(false)
     }
