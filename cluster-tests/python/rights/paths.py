@@ -22,6 +22,8 @@ from rights.site import ADMIN, HISTORY, TAGS, heard
 CANARY = "confidential"
 PUT, GET, DELETE, DESTROY = "s3:PutObject", "s3:GetObject", "s3:DeleteObject", "s3:DeleteObjectVersion"
 TAG, HOLD = "s3:PutObjectTagging", "s3:PutObjectLegalHold"
+# It reveals keys of any bucket, whatever S3 actions are denied.
+CHANGES = "admin:ShowChanges"
 
 
 @dataclasses.dataclass
@@ -31,7 +33,7 @@ class Path:
     action: str
     # The S3 operations, admin methods and jobs that it stands for.
     covers: list[str]
-    # Why rules of these kinds do not apply.
+    # Why rules of these kinds, or the access log (`log`), do not apply.
     exempt: dict[str, str]
 
 
@@ -43,6 +45,7 @@ OF_RULE = {
 }
 NO_USER = dict.fromkeys(("user", "tokens", "credentials"), "it acts for no user")
 BY_OPERATOR = {"limits": OF_RULE["limits"]}
+NOT_LOGGED = {"log": "the admin call reads and writes no object"}
 
 
 def path(action, covers="", **exempt):
@@ -377,3 +380,24 @@ def rollback(cell):
     cell.site.snapshot(cell.bucket)
     cell.site.root.put_object(Bucket=cell.bucket, Key="key2")
     yield from history_job(cell, "RollBack", to="then")
+
+
+@path(GET, **NOT_LOGGED)
+def recover_bucket(cell):
+    past, heir = hidden(cell), cell.site.user()
+    cell.site.attach(cell.user, ADMIN)
+    yield
+    cell.site.root.delete_bucket(Bucket=cell.bucket)
+    cell.site.call("RecoverBucket", cell.keys, bucket=cell.bucket, owner=heir[0])
+    cell.site.s3(heir).delete_bucket_policy(Bucket=cell.bucket)
+    yield cell.site.s3(heir).get_object(**past)["Body"].read()
+
+
+@path(CHANGES, **NOT_LOGGED, bucket="a bucket policy names no admin action")
+def show_changes(cell):
+    cell.site.attach(cell.user, ADMIN)
+    cell.site.admin("KeepHistory", bucket=cell.bucket, keep="1h")
+    cell.site.root.put_object(Bucket=cell.bucket, Key=CANARY)
+    cell.site.root.delete_object(Bucket=cell.bucket, Key=CANARY)
+    yield
+    yield cell.site.call("ShowChanges", cell.keys, bucket=cell.bucket).data

@@ -75,6 +75,7 @@ class Site(Cluster):
         oidc = {"issuer": self.issuer.url, "audiences": [AUDIENCE]}
         self.admin("PutProvider", provider={"name": (name := next(self.names)), "oidc": oidc, **settings})
         methods = ["admin:StartImport", "admin:ReplicateBucket", "admin:Undelete", "admin:RollBack"]
+        methods += ["admin:RecoverBucket", "admin:ShowChanges"]
         self.map(name, "staff", EVERYTHING, HISTORY, ("Allow", methods, "*"))
         return name
 

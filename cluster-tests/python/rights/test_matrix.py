@@ -10,7 +10,7 @@ from features.calls import V4
 from harness import ROOT
 from harness.s3 import policy
 from harness.wait import until
-from rights.paths import CANARY, GET, PATHS
+from rights.paths import CANARY, CHANGES, GET, PATHS
 from rights.rules import RULES
 from rights.site import EVERYTHING
 
@@ -43,7 +43,8 @@ class Cell:
         self.site, self.keys, self.bucket = site, site.user(EVERYTHING), site.new_bucket()
         self.user, self.key = self.keys[0], {"Bucket": self.bucket, "Key": "key"}
         self.version = site.root.put_object(**self.key, Body=CANARY, Metadata={"note": CANARY})["VersionId"]
-        self.deny, self.statements, self.metadata = ("Deny", action, f"{self.bucket}/key*"), [], {"note": "short"}
+        resource = "*" if action == CHANGES else f"{self.bucket}/key*"
+        self.deny, self.statements, self.metadata = ("Deny", action, resource), [], {"note": "short"}
 
     @functools.cached_property
     def s3(self):
@@ -73,11 +74,11 @@ def test_cell(site, path, rule):
         outcome = next(acting, None)
     except ClientError as refusal:
         outcome = refusal
-    has_effect = CANARY in str(outcome) if PATHS[path].action == GET else cell.contents() != before
+    has_effect = CANARY in str(outcome) if PATHS[path].action in (GET, CHANGES) else cell.contents() != before
     assert has_effect == (rule == "control"), outcome
 
 
-@pytest.mark.parametrize("path", PATHS)
+@pytest.mark.parametrize("path", [name for name, path in PATHS.items() if "log" not in path.exempt])
 def test_access_log(site, path):
     cell, logs = Cell(site, PATHS[path].action), next(site.names)
     site.root.create_bucket(Bucket=logs)
