@@ -111,36 +111,8 @@ impl Shared {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Batch, FjallMemory, Kv, Table};
-    use lsm_tree::AbstractTree;
+    use crate::FjallMemory;
     use std::sync::mpsc::channel;
-
-    #[test]
-    fn a_flushed_buffer_is_freed_without_another_write_once_no_snapshot_reads_it() {
-        let dir = tempfile::tempdir().unwrap();
-        let store = FjallMemory::new(FjallOptions::default()).open(dir.path()).unwrap();
-        let generation = store.generation();
-        let buffers = &generation.inline().buffers;
-        let put = |value: &'static str| {
-            let mut batch = Batch::default();
-            batch.put(Table::Current, b"key".to_vec(), value.as_bytes().to_vec());
-            store.write(batch).unwrap();
-        };
-        put("old");
-        let (buffer, view) =
-            (Arc::downgrade(&buffers.keyspace.tree.active_memtable()), store.snapshot().unwrap());
-        put("new");
-        buffers.persist().unwrap();
-        buffers.release_old_versions().unwrap();
-        assert_eq!(view.get(Table::Current, b"key").unwrap().unwrap(), "old");
-        drop(view);
-        // The worker looks every few seconds; these pauses add up to half a minute.
-        let is_freed = (0..15_000).any(|_| {
-            generation.shared.pause();
-            buffer.strong_count() == 0
-        });
-        assert!(is_freed, "the flushed buffer is still in memory");
-    }
 
     #[test]
     fn a_dropped_store_is_closed_although_another_writer_was_counting_its_buffers() {

@@ -1,7 +1,7 @@
 //! The background work of a store with value files, one step at a time: `worker` calls it.
 //!
-//! In order of urgency: delete empty value files, empty those with damage or much garbage, migrate plain rows, and compact the tables
-//! of an idle store. Work that needs more space than the disk has waits.
+//! In order of urgency: delete empty value files, empty those with damage or much garbage, migrate plain rows, compact the tables
+//! of an idle store, and release their old versions. Work that needs more space than the disk has waits.
 
 use super::{
     generation::{Generation, TABLE_BYTES},
@@ -24,6 +24,8 @@ const IDLE_GARBAGE_PERCENT: u64 = 20;
 const COMPACTED_BYTES_MAX: u64 = 1 << 30;
 /// The tables are compacted after removals of one in so many of their entries.
 const REMOVED_PART: u64 = 8;
+/// A snapshot that stays open for more writes than this holds the old versions, so releasing them is not tried.
+const PINNED_BYTES_MAX: u64 = 1 << 20;
 
 /// The circumstances of a step.
 #[derive(Clone, Copy, Debug)]
@@ -58,10 +60,14 @@ impl Upkeep {
         for (file, _) in self.forgotten.extract_if(.., |(_, mark)| !store.pins.is_open_before(*mark)) {
             store.inline().buffers.values.delete(file)?;
         }
-        Ok(self.collect(store, conditions, turn)?
+        let has_more = self.collect(store, conditions, turn)?
             || self.search(store)?
             || self.migrate(store, conditions)?
-            || conditions.is_idle && self.compact(store, conditions)?)
+            || conditions.is_idle && self.compact(store, conditions)?;
+        if !has_more && store.pinned_bytes() < PINNED_BYTES_MAX {
+            store.settle(store.inline().buffers.release_old_versions())?;
+        }
+        Ok(has_more)
     }
 
     fn collect(

@@ -1,4 +1,4 @@
-//! The thread of a store that flushes its value files, releases old versions of its tables, and paces `upkeep`.
+//! The thread of a store that flushes its value files and paces `upkeep`.
 //!
 //! Like the engine's threads it is not one of `runtime`: the simulation does not run this engine.
 
@@ -72,9 +72,6 @@ fn run(current: &RwLock<Arc<Generation>>, woken: &Receiver<()>) {
         let has_more = store.separates()
             && (!is_flush_due(&store) || store.flush_values().is_ok())
             && store.settle_read(upkeep.step(&store, Conditions { free_bytes, is_idle })).unwrap_or(false);
-        if !has_more && !store.has_failed() {
-            let _ = store.settle(store.inline().buffers.release_old_versions());
-        }
         drop(store);
         let pause = if has_more { STEP_PAUSE } else { IDLE_TIME };
         match woken.recv_timeout(pause) {

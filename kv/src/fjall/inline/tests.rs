@@ -198,6 +198,25 @@ fn obsolete_rows_among_those_of_other_tables_are_compacted_away() {
 }
 
 #[test]
+fn a_flushed_buffer_is_freed_without_another_write_once_no_snapshot_reads_it() {
+    use lsm_tree::AbstractTree;
+
+    let mut store = Store::separated();
+    store.write(0..4, Some(400));
+    let generation = store.kv.generation();
+    let buffer = std::sync::Arc::downgrade(&generation.inline().buffers.keyspace.tree.active_memtable());
+    let (snapshot, before) = (store.kv.snapshot().unwrap(), store.model.clone());
+    store.write(0..4, Some(300));
+    store.kv.persist().unwrap();
+    store.settle(BUSY);
+    check(&*snapshot, &before);
+    assert!(buffer.strong_count() > 0);
+    drop(snapshot);
+    store.settle(BUSY);
+    assert_eq!(buffer.strong_count(), 0);
+}
+
+#[test]
 fn space_returns_after_removals_without_further_writes() {
     let mut store = Store::separated();
     store.write(1000..3000, Some(400));
