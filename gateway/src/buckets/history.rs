@@ -173,14 +173,23 @@ impl Buckets {
         {
             return Ok(());
         }
-        // A recovery changes the row before it opens the home, so the row is read last.
-        if self.row(info.id).await?.and_then(|row| row.deletion()) != Some(deletion) {
+        // A recovery changes the row before it opens the home, so the row is checked last. Without history the seal is
+        // final, so the row is removed first: no recovery can succeed after that.
+        let is_still_deleted = if status.settings.has_past() {
+            self.row(info.id).await?.and_then(|row| row.deletion()) == Some(deletion)
+        } else {
+            self.forget(info.id, deletion).await?
+        };
+        if !is_still_deleted {
             return Ok(());
         }
         // `finish_deleted` or `finish_sealed` continues from here.
         let seal = PartitionCommand::SealBucket { bucket: info.id };
         match self.propose(info.group, Command::Partition(seal)).await {
-            Ok(_) | Err(ObjectError::BucketNotEmpty | ObjectError::NoSuchBucket) => Ok(()),
+            Ok(_)
+            | Err(ObjectError::BucketNotEmpty | ObjectError::NoSuchBucket | ObjectError::Standby(_)) => {
+                Ok(())
+            }
             Err(error) => Err(error),
         }
     }
