@@ -13,7 +13,7 @@ use std::{
     future::Future,
     io,
     net::SocketAddr,
-    pin::Pin,
+    pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
@@ -21,7 +21,9 @@ use std::{
 use tokio::io::BufReader;
 use tower_service::Service;
 
-/// The delay past its time-out after which a connection attempt counts as abandoned, not just late on a busy machine.
+/// A connection attempt checks this often whether it is still polled: well before the server ends a stalled handshake.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay past a check after which an attempt counts as abandoned, not just late on a busy machine.
 const ABANDONED_AFTER: Duration = Duration::from_millis(500);
 
 /// No connection: whatever was to be sent over it has not reached the peer.
@@ -108,15 +110,24 @@ impl Connector {
         }
     }
 
-    /// `None`: the step ended long after its limit, so nobody was waiting for it.
+    /// `None`: the step was not polled for a while, so nobody was waiting for it.
     async fn attended<T>(
         &self,
         limit: Duration,
         step: impl Future<Output = T> + Send,
     ) -> Option<Result<T, Elapsed>> {
-        let (clock, began) = (&self.env.clock, self.env.clock.monotonic());
-        let result = clock.timeout(limit, step).await;
-        (clock.monotonic() <= began + limit + ABANDONED_AFTER).then_some(result)
+        let clock = &self.env.clock;
+        let mut step = pin!(clock.timeout(limit, step));
+        loop {
+            let began = clock.monotonic();
+            let result = clock.timeout(CHECK_INTERVAL, &mut step).await;
+            if clock.monotonic() > began + CHECK_INTERVAL + ABANDONED_AFTER {
+                return None;
+            }
+            if let Ok(result) = result {
+                return Some(result);
+            }
+        }
     }
 }
 
@@ -154,7 +165,6 @@ impl Service<Uri> for Connector {
 mod tests {
     use super::*;
     use futures_util::FutureExt;
-    use std::pin::pin;
     use tokio::net::TcpSocket;
 
     #[tokio::test]

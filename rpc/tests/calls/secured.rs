@@ -21,7 +21,7 @@ use ashlar_types::{ClusterId, MapEpoch, NodeId};
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::{sync::Arc, time::Duration};
-use tokio::sync::watch;
+use tokio::{io::AsyncReadExt, sync::watch};
 use tonic::{Code, Request, Response, Status};
 
 const THEIRS: ClusterId = ClusterId(0xa4);
@@ -100,6 +100,30 @@ async fn nodes_of_one_cluster_know_each_other_by_their_certificates() {
     let long = Bytes::from(vec![7; 20_000_000]);
     let back = peers.call(&server.address, WHO, long.clone(), LIMIT).await.unwrap();
     assert_eq!(back.len(), long.len() + 1);
+}
+
+#[tokio::test]
+async fn a_cancelled_handshake_that_the_server_has_timed_out_does_not_fail_the_next_call() {
+    let (env, authority) = (Env::real(), Authority::of(OURS));
+    let peers = Peers::new(env.clone(), authority.node(&env, 2));
+    let listener = ashlar_rpc::bind(&env, "127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let handshake_begins = async {
+        let (mut connection, _) = listener.accept().await.unwrap();
+        connection.read_u8().await.unwrap();
+        connection
+    };
+    let connection = tokio::select! {
+        connection = handshake_begins => connection,
+        answer = ping(&peers, &address) => panic!("{answer:?}"),
+    };
+    // Just past the five seconds after which a server closes the connection.
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_millis(5010)).await;
+    tokio::time::resume();
+    drop((connection, listener));
+    let _server = start_at(&env, &address, routes(), authority.node(&env, 1)).await;
+    assert_eq!(ping(&peers, &address).await.unwrap(), 2);
 }
 
 #[tokio::test]
