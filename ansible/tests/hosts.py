@@ -20,6 +20,7 @@ import os
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import tempfile
@@ -195,12 +196,21 @@ class Host:
             self._process = None
             for group in self._groups:
                 remove_group(group)
+            # Sockets that are still closing keep the host's network namespace, and so its link, for minutes.
+            remove_link(f"vb-{self.name}")
 
     def close(self) -> None:
         self.kill()
         run("umount", "--recursive", self.root)
         for held in self._held:
             os.close(held)
+
+
+def remove_link(name: str) -> None:
+    """Removes a network interface, unless it is already gone."""
+    done = subprocess.run(["ip", "link", "delete", name], check=False, text=True, capture_output=True)
+    if name in (found for _, found in socket.if_nameindex()):
+        raise RuntimeError(f"cannot remove {name}: {done.stderr}")
 
 
 def remove_group(group: Path) -> None:
@@ -268,6 +278,7 @@ class Hosts:
     def close(self) -> None:
         for host in self.all:
             host.close()
+        remove_link(BRIDGE)
         shutil.rmtree(self.folder)
         os.close(self._lock)
 

@@ -2,7 +2,7 @@
 
 import pytest
 from harness.tools import tool, unavailable
-from hosts import BRIDGE, Hosts, Unavailable, default_cache, enter_namespaces, run
+from hosts import Hosts, Unavailable, default_cache, enter_namespaces
 
 OBSTACLE = pytest.StashKey[str]()
 
@@ -31,9 +31,6 @@ def boot_hosts(request, resources):
         tool(name)
 
     def boot(count, drives):
-        hosts = Hosts(default_cache(), count=count, drives=drives, drive_bytes=8 << 30)
-        # The bridge outlives the hosts, and the next test creates its own.
-        resources.callback(run, "ip", "link", "delete", BRIDGE)
-        return resources.enter_context(hosts)
+        return resources.enter_context(Hosts(default_cache(), count=count, drives=drives, drive_bytes=8 << 30))
 
     return boot
