@@ -74,6 +74,11 @@ def verdict(store):
     return store.cli("status")["verdict"]
 
 
+def garbage_bytes(store):
+    """`None` until all groups have counted theirs."""
+    return (verdict(store)["work"] or {}).get("garbage_bytes")
+
+
 def rotate(store):
     for command in ("new", "promote"):
         run(store.program, "key", command, store.folder / "keys")
@@ -163,9 +168,9 @@ def test_a_restore_leaves_a_gap_and_undoes_later_purges(store):
     store.cli("jobs", "pause", "gc")
     store.cli("purge", "s3://purged", "--yes")
     assert [contents(store, alias) for alias in (later, in_gap, "purged-before-s3alias")] == [{}, {}, {}]
-    until("the garbage", lambda: verdict(store)["work"]["garbage_bytes"])
+    until("the garbage", lambda: garbage_bytes(store))
     store.cli("jobs", "resume", "gc")
-    until("its collection", lambda: verdict(store)["work"]["garbage_bytes"], 90, equals=0, interval=0.5)
+    until("its collection", lambda: garbage_bytes(store), 90, equals=0, interval=0.5)
 
     transfers.restore(store, store.folder / "backup")
     report = until("the report", lambda: verdict(store)["restore"], 60, accept=lambda it: it and not it["groups_left"])
@@ -344,7 +349,7 @@ def test_purged_bytes_leave_the_archive(new_cluster):
 
     until("a new base", written, 60, accept=lambda count: count > 1_500_000, interval=0.5)
     until("the end of the old one", size, 90, accept=lambda count: count < 2_000_000, interval=1)
-    until("the end of all garbage", lambda: verdict(store)["work"]["garbage_bytes"], 60, equals=0, interval=0.5)
+    until("the end of all garbage", lambda: garbage_bytes(store), 60, equals=0, interval=0.5)
     assert written() < 3_000_000
     left = archived(store)
     assert (secret in left, other in left) == (False, True)
