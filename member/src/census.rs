@@ -10,7 +10,7 @@ use ashlar_catalog::{
 use ashlar_datapath::{CensusAt, CountedChunk, query_error};
 use ashlar_metadata::ranges::ScanLease;
 use ashlar_placement::{ClusterMap, PlacementGroup};
-use ashlar_types::{DriveId, Feature, GroupId, ObjectError, PgId, ShardOwner};
+use ashlar_types::{BucketId, DriveId, Feature, GroupId, ObjectError, PgId, ShardOwner};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
@@ -66,6 +66,11 @@ impl Affected {
     /// The temporary copy of an archived version counts as one, because the version survives its loss.
     pub fn is_old_copy(&self) -> bool {
         matches!(self.holder, Some(Holder::OldCopy | Holder::RestoredCopy(_)))
+    }
+
+    /// Whether it is a part of the metadata archive, and so of no client's object.
+    pub fn is_metadata_archive(&self) -> bool {
+        self.chunk.bucket == BucketId::ARCHIVE
     }
 }
 

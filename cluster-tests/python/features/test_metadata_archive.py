@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import time
 from datetime import UTC, datetime
 
@@ -165,3 +166,17 @@ def test_orphans_of_several_pages_are_deleted_and_counted(new_cluster):
     for deleted in (400, 0):
         reply = cluster.cli("check", "1", "--delete-before-restore", "--yes")
         assert (reply["deleted"], reply["live"]["shards"], reply["before_restore"]["shards"]) == (deleted, 300, 0)
+
+
+def test_a_removal_that_endangers_the_archive_does_not_count_it_as_objects(new_cluster):
+    cluster = new_cluster(nodes=1, drives=4, bootstrap=("--profile", "2+2", "--groups", "1"))
+    until("a complete archive", lambda: status(cluster)["archive"]["is_complete"])
+    for drive in sorted(cluster.folder.glob("0/drive?"))[:3]:
+        shutil.rmtree(drive)
+    until("failed drives", lambda: [it["condition"] for it in status(cluster)["drives"]].count("failed"), equals=3)
+
+    why = "the metadata archive on the drives would lose its earlier states"
+    cluster.refused(f"because {why}", "drive", "replace", "1", cluster.folder / "spare", "--same-device", "--yes")
+    cluster.refused(f"no object is known to be at risk, but {why}", "drive", "remove", "1")
+    assert cluster.cli("objects", "--unreadable")["objects"] == []
+    assert cluster.cli("drive", "remove", "1", "--yes", "--accept-loss")["objects_at_risk"] == 0

@@ -9,7 +9,7 @@ use ashlar_member::{
     shards::fill::DriveSeen,
 };
 use ashlar_types::{
-    BucketId, Bypass, DriveId, GroupId, ListEntry, ListQuery, ObjectError, ObjectKey, ShardMeta, Timestamp,
+    Bypass, DriveId, GroupId, ListEntry, ListQuery, ObjectError, ObjectKey, ShardMeta, Timestamp,
     WriteCondition, service::DeleteKey,
 };
 use std::{collections::BTreeSet, time::Duration};
@@ -97,8 +97,7 @@ impl Expiry {
         }
         let Some(from) = self.lost.1 else { return Ok(()) };
         let page = Census { member, absent: BTreeSet::new(), wanted: Wanted::Unreadable }.page(from).await?;
-        let own =
-            page.found.iter().filter(|found| found.chunk.bucket == BucketId::ARCHIVE && !found.is_old_copy());
+        let own = page.found.iter().filter(|found| found.is_metadata_archive() && !found.is_old_copy());
         for name in own.filter_map(|found| Name::parse(&found.chunk.key)).collect::<Vec<_>>() {
             let archive = member.archive_of(name.group).await?.archive;
             if is_current(&name, &archive) {

@@ -92,7 +92,7 @@ impl Job<Context> for Check {
             wanted: Wanted::Unreadable,
         };
         let page = census.page(Position { group, at: pass.counted }).await?;
-        let of_clients = page.found.iter().filter(|found| !found.chunk.chunk.blob.is_archive());
+        let of_clients = page.found.iter().filter(|found| !found.is_metadata_archive());
         for found in of_clients.filter(|found| !found.is_old_copy() && found.holder != Some(Holder::Upload)) {
             if pass.unreadable.len() >= REMEMBERED_MAX {
                 pass.unreadable.clear();

@@ -1,7 +1,7 @@
 //! Counts the objects that the removal of drives would lose: those that are unreadable without them.
 
 use crate::{
-    census::{Census, Position, Wanted},
+    census::{Affected, Census, Position, Wanted},
     member::Member,
 };
 use ashlar_catalog::{Ask, ask, command::Walk};
@@ -18,8 +18,27 @@ pub struct Risk {
     pub objects: u64,
     /// Versions whose old copies would be lost, which earlier metadata backups need.
     pub old_copies: u64,
-    /// Why there may be more.
+    /// Why more may be lost than these.
     pub unknown: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Loss {
+    Object,
+    OldCopy,
+    MetadataArchive,
+}
+
+impl Loss {
+    fn of(chunk: &Affected) -> Self {
+        if chunk.is_old_copy() {
+            Self::OldCopy
+        } else if chunk.is_metadata_archive() {
+            Self::MetadataArchive
+        } else {
+            Self::Object
+        }
+    }
 }
 
 impl Member {
@@ -37,15 +56,19 @@ impl Member {
             Ok(false) => Some(format!("not all objects could be checked within {} s", SCAN_MAX.as_secs())),
             Err(error) => Some(format!("not all objects could be checked: {error}")),
         };
-        let old_copies = owners.iter().filter(|(.., is_old)| *is_old).count() as u64;
-        Risk { objects: owners.len() as u64 - old_copies, old_copies, unknown }
+        let count = |loss: Loss| owners.iter().filter(|(.., it)| *it == loss).count() as u64;
+        let objects = count(Loss::Object);
+        // A lost archive is written again automatically, but without the earlier states.
+        let archive = (objects == 0 && count(Loss::MetadataArchive) > 0)
+            .then(|| "the metadata archive on the drives would lose its earlier states".to_owned());
+        Risk { objects, old_copies: count(Loss::OldCopy), unknown: unknown.or(archive) }
     }
 
     /// Returns whether the scan is complete.
     async fn scan_for_risk(
         &self,
         drives: &[DriveId],
-        owners: &mut BTreeSet<(GroupId, ShardOwner, bool)>,
+        owners: &mut BTreeSet<(GroupId, ShardOwner, Loss)>,
     ) -> Result<bool, ObjectError> {
         let (map, end) = (self.map.borrow().clone(), self.env.clock.monotonic() + SCAN_MAX);
         let absent = self.health.absent_drives(&map);
@@ -72,7 +95,7 @@ impl Member {
                 page.found.iter().filter(|chunk| chunk.absent.iter().any(|drive| drives.contains(drive)));
             // A chunk that is unreadable with all its drives back is lost already.
             let needing = needing.filter(|chunk| chunk.present + chunk.absent.len() >= chunk.chunk.needed);
-            owners.extend(needing.map(|chunk| (from.group, chunk.object(), chunk.is_old_copy())));
+            owners.extend(needing.map(|chunk| (from.group, chunk.object(), Loss::of(chunk))));
             next = page.next;
         }
         Ok(true)

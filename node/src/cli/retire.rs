@@ -211,6 +211,7 @@ pub(super) fn ask(what: &str) -> anyhow::Result<()> {
 fn risk(cost: &wire::RetireReply) -> String {
     let objects = match (cost.objects_at_risk, cost.risk_unknown.as_str()) {
         (0, "") => "no object is at risk".into(),
+        (0, why) => format!("no object is known to be at risk, but {why}"),
         (objects, "") => format!("{objects} objects are unreadable without it"),
         (objects, why) => format!("at least {objects} objects are unreadable without it ({why})"),
     };
