@@ -16,14 +16,13 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
-use metrics_exporter_prometheus::PrometheusHandle;
 use std::{
     convert::Infallible,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
-static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
+static RECORDER: OnceLock<crate::metrics::Handle> = OnceLock::new();
 
 /// Prometheus 3 refuses an answer that does not name its format.
 const TEXT_FORMAT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
@@ -50,7 +49,7 @@ pub async fn run_upkeep(env: Env, stopped: impl Future<Output = ()> + Send) {
             () = env.clock.sleep(UPKEEP_INTERVAL) => {}
         }
         if let Some(recorder) = RECORDER.get() {
-            recorder.run_upkeep();
+            recorder.aggregate(env.clock.monotonic());
         }
     }
 }
@@ -70,10 +69,15 @@ pub async fn serve(
             accepted = listener.accept() => accepted,
         };
         let Ok((connection, _)) = accepted else { continue };
-        let (health, running) = (Arc::clone(&health), Arc::clone(&running));
+        let (health, running, clock) = (Arc::clone(&health), Arc::clone(&running), Arc::clone(&env.clock));
         connections.push(env.tasks.spawn("metrics-connection", async move {
             let answers = service_fn(|request| {
-                std::future::ready(Ok::<_, Infallible>(answer(&request, &*health, running.get())))
+                std::future::ready(Ok::<_, Infallible>(answer(
+                    &request,
+                    &*health,
+                    running.get(),
+                    clock.monotonic(),
+                )))
             });
             let serving = http1::Builder::new().serve_connection(TokioIo::new(connection), answers);
             // A client that disconnects during the response is not worth logging.
@@ -86,6 +90,7 @@ fn answer(
     request: &Request<Incoming>,
     health: &dyn Health,
     running: Option<&Arc<Running>>,
+    now: Duration,
 ) -> Response<Full<Bytes>> {
     let (path, query) = (request.uri().path(), request.uri().query());
     if let Some(question) = path.strip_prefix("/health/").and_then(|name| Question::parse(name, query)) {
@@ -102,7 +107,7 @@ fn answer(
     let text = match RECORDER.get() {
         Some(recorder) if known => {
             crate::metrics::process::record();
-            recorder.render()
+            recorder.render(now)
                 + &running.map(|running| crate::metrics::tenants::render(running)).unwrap_or_default()
         }
         _ => String::new(),

@@ -2,6 +2,7 @@
 //! histograms can be aggregated across nodes, and the plain `NAME` of the first release, whose histograms are
 //! summaries.
 
+use super::summaries::Summaries;
 use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder,
     SharedString, Unit,
@@ -10,8 +11,7 @@ use std::sync::Arc;
 
 pub(crate) const PREFIX: &str = "ashlar_";
 
-#[derive(Debug)]
-pub(crate) struct Doubled<R>(pub(crate) R);
+pub(crate) struct Doubled<R>(pub(crate) R, pub(crate) Arc<Summaries>);
 
 struct Both<T>(T, T);
 
@@ -31,8 +31,7 @@ impl<R: Recorder> Recorder for Doubled<R> {
     }
 
     fn describe_histogram(&self, key: KeyName, unit: Option<Unit>, text: SharedString) {
-        self.0.describe_histogram(format!("{PREFIX}{}", key.as_str()).into(), unit, text.clone());
-        self.0.describe_histogram(key, unit, text);
+        self.0.describe_histogram(format!("{PREFIX}{}", key.as_str()).into(), unit, text);
     }
 
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
@@ -46,7 +45,7 @@ impl<R: Recorder> Recorder for Doubled<R> {
     }
 
     fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
-        let plain = self.0.register_histogram(key, metadata);
+        let plain = self.1.register(key);
         Histogram::from_arc(Arc::new(Both(plain, self.0.register_histogram(&prefixed(key), metadata))))
     }
 }
