@@ -141,7 +141,7 @@ fn bucket_name(text: &str) -> Result<BucketName, String> {
 }
 
 impl Dev {
-    pub(super) async fn run(self) -> anyhow::Result<()> {
+    pub(super) async fn run(mut self) -> anyhow::Result<()> {
         if !self.listen.ip().is_loopback() {
             if self.s3_profile == S3Profile::Conformance {
                 bail!("the conformance profile weakens access control, so it listens on loopback only");
@@ -157,6 +157,11 @@ impl Dev {
         // The kernel discards a signal that the first process of a container does not handle.
         let early_signals = self.in_container.then(|| Signals::take(hangup)).transpose()?;
         let env = Env::real();
+        // The other ports are counted from this one.
+        if self.listen.port() == 0 {
+            let bound = env.net.listen(self.listen).await.and_then(|listener| listener.local_addr());
+            self.listen = bound.with_context(|| format!("cannot listen on {}", self.listen))?;
+        }
         let dir = std::path::absolute(&self.dir)?;
         env.disk.create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let _lock = folder::lock(&*env.disk, &dir)?;
