@@ -70,7 +70,8 @@ pub(super) struct Admin {
 const BEFORE: [(&str, bool); 4] =
     [("--admin", true), ("--endpoint", true), ("--endpoint-url", true), ("--json", false)];
 /// Further flags that may precede the subcommand of `jobs`, as in `ashlar jobs --all list`.
-const BEFORE_IN_JOBS: &[(&str, bool)] = &[("--all", false), ("-a", false), ("--watch", false), ("-w", false)];
+const BEFORE_IN_JOBS: &[(&str, bool)] =
+    &[("--all", false), ("--watch", false), ("-a", false), ("-w", false), ("-aw", false), ("-wa", false)];
 
 /// Moves those flags after the command, where each command defines them.
 pub(super) fn flags_behind(arguments: impl Iterator<Item = OsString>) -> Vec<OsString> {
@@ -365,6 +366,7 @@ mod tests {
     fn flags_of_jobs_may_precede_its_subcommand() {
         assert_eq!(behind("ashlar jobs --all list"), "ashlar jobs list --all");
         assert_eq!(behind("ashlar --json jobs -w -a ls"), "ashlar jobs ls --json -w -a");
+        assert_eq!(behind("ashlar jobs -aw list"), "ashlar jobs list -aw");
         assert_eq!(behind("ashlar jobs --admin S pause scrub"), "ashlar jobs pause scrub --admin S");
         for same in ["ashlar jobs --all", "ashlar jobs list --all", "ashlar --all status"] {
             assert_eq!(behind(same), same);
