@@ -69,4 +69,11 @@ pub mod admin {
     include!(concat!(env!("OUT_DIR"), "/admin_calls.rs"));
 
     pub use crate::admin_call::{Call, Encoding, Method, Right};
+
+    impl RetireReply {
+        /// Whether the node refuses this removal without `accept_loss`.
+        pub fn risks_loss(&self) -> bool {
+            self.objects_at_risk + self.old_copies_at_risk > 0 || !self.risk_unknown.is_empty()
+        }
+    }
 }

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 
 import pytest
 
@@ -83,3 +84,16 @@ def test_lost_node(new_cluster):
         ann.open("object?bucket=precious&key=data")
         ann.sees("survives the loss of 1 node")
     assert s3.get_object(Bucket="precious", Key="data")["Body"].read() == body
+
+
+def test_a_removal_that_the_node_would_refuse_is_not_offered(new_cluster):
+    cluster = new_cluster(nodes=1, drives=4, bootstrap=("--profile", "2+2", "--groups", "1"))
+    until("a complete archive", lambda: cluster.cli("status")["archive"]["is_complete"])
+    for drive in sorted(cluster.folder.glob("0/drive?"))[:3]:
+        shutil.rmtree(drive)
+    until("failures", lambda: [of["condition"] for of in cluster.cli("status")["drives"]].count("failed"), equals=3)
+    cluster.cli("drive", "add", cluster.folder / "spare", "--same-device")
+    with cluster.person() as ann:
+        ann.follow("Nodes and drives", "Node 1", "Drive 1", "Remove…", exact=False)
+        ann.sees("because the metadata archive on the drives would lose its earlier states")
+        assert ann.control("button", "Remove").count() == 0

@@ -74,6 +74,8 @@ fn cost(cost: &wire::RetireReply) -> Markup {
         @for warning in &cost.warnings { (view::notice("warn", warning)) }
         @if cost.objects_at_risk > 0 {
             (view::notice("bad", "Objects would become unreadable. Only the command with `--accept-loss` does that."))
+        } @else if !cost.risk_unknown.is_empty() {
+            (view::notice("bad", &format!("This needs the command with `--accept-loss`, because {}.", cost.risk_unknown)))
         }
     }
 }
@@ -104,8 +106,7 @@ pub(super) async fn preview(visit: &Visit) -> Result<Reply> {
         .about(effect)
         .permanent(step == "remove");
     // Without the new drive, the others may have no place for the shards. The change itself is checked again.
-    let is_possible =
-        found.as_ref().map_or(replaces, |cost| cost.objects_at_risk + cost.old_copies_at_risk == 0);
+    let is_possible = found.as_ref().map_or(replaces, |cost| !cost.risks_loss());
     let nodes = visit.status().await?.nodes;
     let others = nodes.iter().filter(|node| node.state == "member" && node.id != id).count();
     let content = html! {

@@ -110,7 +110,7 @@ impl Retire {
 
 /// Fails before the question for confirmation if the node would refuse afterwards.
 pub(super) fn check_loss(cost: &wire::RetireReply, accept_loss: bool) -> anyhow::Result<()> {
-    if !accept_loss && (cost.objects_at_risk + cost.old_copies_at_risk > 0 || !cost.risk_unknown.is_empty()) {
+    if !accept_loss && cost.risks_loss() {
         bail!(
             "nothing was changed, because the removal would lose data: {}. Bring the absent drives back, or pass \
              --accept-loss; `ashlar objects --unreadable` lists the objects",
