@@ -1,12 +1,11 @@
 //! ListObjectVersions: all versions and delete markers, by key, newest first.
 
-use super::page::{Encoding, object, owners, page_size, prefixes, versions};
+use super::page::{Encoding, begin, object, owners, page_size, prefixes, versions};
 use crate::{
     answer::Answer,
     call::Call,
     error::{S3Error, S3Result},
     http_date,
-    xml::XmlWriter,
 };
 use ashlar_types::{VersionId, VersionPage, VersionQuery};
 
@@ -45,7 +44,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     };
 
     let people = owners(&call, &page.entries).await?;
-    let mut xml = XmlWriter::of_keys("ListVersionsResult");
+    let (mut xml, _turn) = begin("ListVersionsResult").await;
     xml.element("Name", call.shown_name())
         .element("Prefix", encoding.encode(prefix))
         .element("KeyMarker", encoding.encode(key_marker))

@@ -2,9 +2,9 @@
 
 use super::{
     head_bucket::with_region,
-    page::{Encoding, object, owners, page_size, prefixes, versions},
+    page::{Encoding, begin, object, owners, page_size, prefixes, versions},
 };
-use crate::{answer::Answer, call::Call, conformance::Difference, error::S3Result, xml::XmlWriter};
+use crate::{answer::Answer, call::Call, conformance::Difference, error::S3Result};
 use ashlar_types::{ListPage, ListQuery};
 
 pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
@@ -31,7 +31,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
     } else {
         encoding.encode(prefix)
     };
-    let mut xml = XmlWriter::of_keys("ListBucketResult");
+    let (mut xml, _turn) = begin("ListBucketResult").await;
     xml.element("Name", call.shown_name())
         .element("Prefix", shown_prefix)
         .element("Marker", encoding.encode(marker))

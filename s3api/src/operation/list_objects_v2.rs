@@ -4,7 +4,7 @@ use super::{
     head_bucket::with_region,
     list_objects::list,
     listed_metadata,
-    page::{Encoding, object, owners, page_size, prefixes, versions},
+    page::{Encoding, begin, object, owners, page_size, prefixes, versions},
 };
 use crate::{
     answer::Answer,
@@ -12,7 +12,6 @@ use crate::{
     conformance::Difference,
     error::{ErrorCode, S3Error, S3Result},
     people::People,
-    xml::XmlWriter,
 };
 use ashlar_types::{ListQuery, service::BucketInfo};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -50,7 +49,7 @@ pub(super) async fn handle(call: Call<'_>) -> S3Result<Answer> {
             .await?;
 
     let people = if fetch_owner { owners(&call, &page.entries).await? } else { People::default() };
-    let mut xml = XmlWriter::of_keys("ListBucketResult");
+    let (mut xml, _turn) = begin("ListBucketResult").await;
     xml.element("Name", call.shown_name()).element("Prefix", encoding.encode(prefix));
     xml.optional("ContinuationToken", token);
     // The token has taken its place.

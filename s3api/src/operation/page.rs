@@ -10,6 +10,7 @@ use crate::{
     target::Query,
     xml::XmlWriter,
 };
+use ashlar_runtime::{request, share::Turn};
 use ashlar_types::{
     Archived, ChecksumAlgorithm, ChecksumKind, ETag, ListEntry, ObjectChecksum, VersionInfo, limits::PAGE_MAX,
 };
@@ -77,6 +78,12 @@ pub(super) fn page_size(query: &Query, name: &'static str) -> S3Result<u32> {
 /// The names of those who own the versions of a page.
 pub(super) async fn owners(call: &Call<'_>, entries: &[ListEntry]) -> S3Result<People> {
     people::ask(call, versions(entries).map(|info| info.metadata.owner.as_str())).await
+}
+
+/// Begins the document of a page. Writing it costs half as much as reading the page, so it takes a turn.
+pub(super) async fn begin(root: &'static str) -> (XmlWriter, Option<Turn>) {
+    let turn = request::turn().await;
+    (XmlWriter::of_keys(root), turn)
 }
 
 /// `ETag` element.
