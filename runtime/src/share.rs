@@ -32,9 +32,9 @@ const HEAVIER: f64 = 4.0;
 /// A tenant with fewer requests in flight is never restricted.
 const HEAVY_MIN: f64 = 8.0;
 /// Beside busy tenants, the smallest window has one step for so many processors. A step works on several nodes at once.
-const PROCESSORS_PER_STEP: f64 = 4.0;
+const PROCESSORS_PER_STEP: f64 = 8.0;
 /// The smallest window beside nearly idle tenants, in multiples of that.
-const IDLE_FACTOR: f64 = 128.0;
+const IDLE_FACTOR: f64 = 256.0;
 /// The resolution of timers.
 const REST_MIN: Duration = Duration::from_millis(1);
 /// The weight of one tick in moving averages.

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// The window grows until steps take so many times as long as at its floor.
 const TOLERANCE: f64 = 1.25;
+/// The slowdown of lighter tenants counts to this power, because their slowest steps suffer far more than their mean.
+const LIGHTER_POWER: i32 = 2;
 /// A measurement needs so many steps, unless they take longer than `MEASURE_MAX`.
 const STEPS_MIN: u32 = 32;
 const MEASURE_MAX: Duration = Duration::from_millis(500);
@@ -90,15 +92,14 @@ impl Window {
 
     fn resize(&mut self, measured: Measured, floor: f64) {
         let mut factor = TOLERANCE;
-        for (base, mean) in
-            self.bases.iter_mut().zip([measured.own.mean(1), measured.lighter.mean(LIGHTER_STEPS_MIN)])
-        {
+        let means = [(measured.own.mean(1), 1), (measured.lighter.mean(LIGHTER_STEPS_MIN), LIGHTER_POWER)];
+        for (base, (mean, power)) in self.bases.iter_mut().zip(means) {
             let Some(mean) = mean else { continue };
             let base = base.get_or_insert(mean);
             if self.size <= floor || mean < *base {
                 *base = f64::midpoint(*base, mean);
             }
-            factor = factor.min(TOLERANCE * *base / mean);
+            factor = factor.min(TOLERANCE * (*base / mean).powi(power));
         }
         self.size *= factor.max(0.5);
     }
