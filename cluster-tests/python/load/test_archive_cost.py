@@ -1,5 +1,6 @@
 """The cost of the metadata archive: for small writes, against a cluster without one, and for a restore."""
 
+import contextlib
 import re
 import statistics
 import threading
@@ -21,9 +22,20 @@ KEPT = ("--warm-up", "0s", "--bucket", "small", "--keep")
 LOAD = ("--mix", "put", "--size", "4KiB", "--time", "5s", *KEPT)
 
 
+def write_count(folder):
+    return int(re.search(r"^write_bytes: (\d+)", (folder / "io").read_text(), re.MULTILINE)[1])
+
+
 def written_bytes(cluster):
-    texts = [Path(f"/proc/{node.process.pid}/io").read_text() for node in cluster.nodes]
-    return sum(int(re.search(r"^write_bytes: (\d+)", text, re.MULTILINE)[1]) for text in texts)
+    """By the threads of the drives. Small objects are stored in the metadata, so only the archive writes there."""
+    total = 0
+    for process in (Path(f"/proc/{node.process.pid}") for node in cluster.nodes):
+        # Only the count of the process includes threads that have ended.
+        total += write_count(process)
+        for thread in process.glob("task/*"):
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                total -= 0 if (thread / "comm").read_text().startswith("shard-") else write_count(thread)
+    return total
 
 
 def age(cluster):
@@ -73,7 +85,10 @@ def test_the_archive_is_cheap_and_current_at_ten_times_the_size(new_cluster, che
     for _ in range(ROUNDS):
         on.round()
         off.round()
-        extra.append(on.bytes_a_byte() - off.bytes_a_byte())
+        extra.append(on.bytes_a_byte())
+    # Under 4+2 the archive needs at least 1.5.
+    assert off.bytes_a_byte() < 0.1
+    assert min(extra) > 1.5
     rate = statistics.median(ours / theirs for ours, theirs in zip(on.rates, off.rates, strict=True))
     check_figures(
         Figure("small_puts_with_archive", rate, ">=", 0.95, 0.85),
