@@ -5,7 +5,7 @@ use crate::running::Running;
 use ashlar_catalog::query::Work;
 use ashlar_jobs::{backup_grace::BackupGrace, totals::Sizes};
 use ashlar_member::{
-    cluster::hold::Hold,
+    cluster::{ca::ca_members, hold::Hold},
     key_state,
     shards::{
         fill::DriveSeen,
@@ -272,9 +272,18 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
                 none, delete the objects that the log names".into(),
         })
     });
+    let refused = ca_members(map).into_iter().filter_map(|node| {
+        let warning = Warning::new(
+            "node-refused",
+            format!("node {node} is running, but TLS with it fails: {}", running.health.tls_failure(node)?),
+            "correct that cause, and do not recover metadata groups: that node may still serve them",
+        );
+        Some(warning.with("node", node))
+    });
     damaged
         .chain(members.filter_map(overdue))
         .chain(running.ca_warnings())
+        .chain(refused)
         .chain(running.clock_warnings())
         .chain(running.range_warnings())
         .chain(of_drives)

@@ -229,15 +229,7 @@ impl Member {
                 "change those that `ashlar cluster replace-ca status` lists, then run `ashlar cluster replace-ca confirm`",
             )
         });
-        let refused = members.iter().filter_map(|node| {
-            let warning = Warning::new(
-                "node-refused",
-                format!("node {node} is running, but TLS with it fails: {}", self.health.tls_failure(*node)?),
-                "correct that cause, and do not recover metadata groups: that node may still serve them",
-            );
-            Some(warning.with("node", node))
-        });
-        unfinished.into_iter().chain(unconfirmed).chain(refused).collect()
+        unfinished.into_iter().chain(unconfirmed).collect()
     }
 }
 
