@@ -2,11 +2,15 @@
 
 use crate::{KEY_LEN_MAX, KvError, Table};
 use bytes::Bytes;
+use std::collections::BTreeMap;
 
 /// Changes that happen together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     pub changes: Vec<Change>,
+    /// Optional: the keys of `Inline` that have no row before this batch, with the [digests](crate::row_digest) of their new
+    /// rows. It saves the engine a lookup and a hash for each.
+    pub new_inline: BTreeMap<Bytes, [u8; 32]>,
 }
 
 /// One row, put or (without a value) removed. A batch names a row once.

@@ -10,9 +10,8 @@ pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 /// The digest of a row. Replicas compare the sums of these.
 pub fn row_digest(table: Table, key: &[u8], value: &[u8]) -> [u8; 32] {
     let len = u32::try_from(key.len()).expect("keys are far below 4 GiB");
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(&[table.number()]).update(&len.to_le_bytes()).update(key).update(value);
-    hasher.finalize().into()
+    // BLAKE3 hashes its 1 KiB chunks in parallel only if it gets them in one piece.
+    blake3::hash(&[&[table.number()][..], &len.to_le_bytes(), key, value].concat()).into()
 }
 
 /// A view of the tables.

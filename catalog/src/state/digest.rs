@@ -107,6 +107,10 @@ impl Digests {
         }
     }
 
+    pub(super) fn add_digest(&mut self, table: Table, digest: [u8; 32]) {
+        self.change(table, TableDigest::from(digest));
+    }
+
     pub(super) fn subtract_digest(&mut self, table: Table, digest: [u8; 32]) {
         self.change(table, TableDigest::from(digest).negated());
     }

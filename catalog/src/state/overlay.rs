@@ -7,7 +7,7 @@ use super::{
     gaps::{Gaps, REMOVED_MIN, successor},
 };
 use crate::encoding::{Row, encode_row};
-use ashlar_kv::{Batch, Change, Direction, KeyRange, Kv, KvError, KvRead, Table, Visit};
+use ashlar_kv::{Batch, Change, Direction, KeyRange, Kv, KvError, KvRead, Table, Visit, row_digest};
 use ashlar_runtime::sync::{Mutex, lock, unpoisoned};
 use bytes::Bytes;
 use std::{
@@ -70,7 +70,14 @@ impl<'a> Overlay<'a> {
     pub(super) fn into_batch(self, below: &Digests) -> Result<(Batch, Digests), KvError> {
         let (mut batch, mut digests) = (Batch::default(), below.clone());
         for (table, key, new) in self.changed() {
-            if self.count(&mut digests, table, key, new)? {
+            if let (Table::Inline, Some(value)) = (table, new)
+                && self.get_below(table, key)?.is_none()
+            {
+                let digest = row_digest(table, key, value);
+                digests.add_digest(table, digest);
+                batch.new_inline.insert(key.clone(), digest);
+                batch.put(table, key.clone(), value.clone());
+            } else if self.count(&mut digests, table, key, new)? {
                 batch.changes.push(Change { table, key: key.clone(), value: new.clone() });
             }
         }

@@ -135,8 +135,8 @@ struct Staged {
 }
 
 impl Writer {
-    /// Stages a separated row.
-    fn put(&mut self, staged: &mut Staged, key: &[u8], value: Option<&[u8]>) {
+    /// Stages a separated row. Its digest is computed unless it is given.
+    fn put(&mut self, staged: &mut Staged, key: &[u8], value: Option<&[u8]>, digest: Option<[u8; 32]>) {
         let stored = value.map(|value| {
             if value.len() < VALUE_LEN_MIN {
                 return keys::prefixed(VALUE, value);
@@ -145,7 +145,9 @@ impl Writer {
             let usage = self.files.entry(pointer.file).or_default();
             *usage = Usage { len: pointer.end(), live_bytes: usage.live_bytes + u64::from(pointer.len) };
             staged.changed_files.insert(pointer.file);
-            [&[POINTER][..], &pointer.encode(), &row_digest(Table::Inline, key, value)].concat().into()
+            let computed = || row_digest(Table::Inline, key, value);
+            debug_assert!(digest.is_none_or(|digest| digest == computed()));
+            [&[POINTER][..], &pointer.encode(), &digest.unwrap_or_else(computed)].concat().into()
         });
         staged.rows.push((keys::prefixed(SEPARATED, key), stored));
     }
@@ -179,13 +181,21 @@ impl Inline {
 
     pub(super) fn write(&self, batch: &Batch) -> Result<(), KvError> {
         self.commit(|writer, staged| {
+            let inline = batch.changes.iter().filter(|change| change.table == Table::Inline);
+            writer
+                .tail
+                .reserve(inline.filter_map(|change| Some((&change.key[..], change.value.as_deref()?))));
             for change in &batch.changes {
                 let Change { table, key, value } = change;
                 if *table == Table::Inline && writer.boundary.separates(key) {
-                    if let Some(old) = self.pointer(key)? {
+                    let new = batch.new_inline.get(key).copied();
+                    debug_assert!(new.is_none() || !matches!(self.pointer(key), Ok(Some(_))));
+                    if new.is_none()
+                        && let Some(old) = self.pointer(key)?
+                    {
                         self.release(writer, staged, old)?;
                     }
-                    writer.put(staged, key, value.as_deref());
+                    writer.put(staged, key, value.as_deref(), new);
                     continue;
                 }
                 if let (Table::Inline, Some(overwritten)) = (table, &mut writer.overwritten) {

@@ -88,6 +88,11 @@ impl Tail {
         Self { number, len: 0, file: None, pending: Vec::new() }
     }
 
+    /// Makes room for the records of these keys and values, so that the buffer does not grow by copying.
+    pub(super) fn reserve<'a>(&mut self, rows: impl Iterator<Item = (&'a [u8], &'a [u8])>) {
+        self.pending.reserve(rows.map(|(key, value)| HEADER_LEN + key.len() + value.len()).sum());
+    }
+
     /// Adds a record, which is readable after [`ValueFiles::write`].
     pub(super) fn push(&mut self, key: &[u8], value: &[u8]) -> Pointer {
         let len = u32::try_from(HEADER_LEN + key.len() + value.len()).expect("values are far below 4 GiB");

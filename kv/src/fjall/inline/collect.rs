@@ -35,7 +35,7 @@ impl Inline {
         self.commit(|writer, staged| {
             for Record { pointer, key, value } in self.live_records(records)? {
                 self.release(writer, staged, pointer)?;
-                writer.put(staged, &key, Some(&value));
+                writer.put(staged, &key, Some(&value), None);
             }
             Ok(())
         })

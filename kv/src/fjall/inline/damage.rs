@@ -64,7 +64,7 @@ impl Inline {
                 && self.digest(key)? == Some(row_digest(Table::Inline, key, value))
             {
                 self.release(writer, staged, old)?;
-                writer.put(staged, key, Some(value));
+                writer.put(staged, key, Some(value), None);
                 is_repaired = true;
             }
             Ok(())

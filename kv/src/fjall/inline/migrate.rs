@@ -57,7 +57,7 @@ impl Inline {
                 writer.overwritten.take().into_iter().flatten().filter(|(key, _)| end.separates(key)),
             );
             for (key, value) in rows.iter().filter(|(_, value)| value.is_some()) {
-                writer.put(staged, key, value.as_deref());
+                writer.put(staged, key, value.as_deref(), None);
             }
             staged.rows.push(end.row());
             writer.boundary = end.clone();
