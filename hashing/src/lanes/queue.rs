@@ -18,6 +18,8 @@ struct Waiting<H: BlockHash> {
     streams: VecDeque<StreamTicket<H>>,
     /// Lanes of working workers that the next step can fill.
     free_lanes: usize,
+    /// A worker was woken, and none has taken streams since. Waking a second would halve the streams of each.
+    is_waking: bool,
     closed: bool,
 }
 
@@ -30,7 +32,7 @@ pub(super) struct Shift<'a, H: BlockHash> {
 
 impl<H: BlockHash> Queue<H> {
     pub(super) fn new() -> Self {
-        let waiting = Waiting { streams: VecDeque::new(), free_lanes: 0, closed: false };
+        let waiting = Waiting { streams: VecDeque::new(), free_lanes: 0, is_waking: false, closed: false };
         Self { waiting: Mutex::new(waiting), awake: Notify::new() }
     }
 
@@ -72,8 +74,9 @@ impl<H: BlockHash> Queue<H> {
         Shift { queue: self, free_lanes: 0 }
     }
 
-    fn wake_if_needed(&self, waiting: MutexGuard<'_, Waiting<H>>) {
-        let needed = waiting.streams.len() > waiting.free_lanes;
+    fn wake_if_needed(&self, mut waiting: MutexGuard<'_, Waiting<H>>) {
+        let needed = waiting.streams.len() > waiting.free_lanes && !waiting.is_waking;
+        waiting.is_waking |= needed;
         drop(waiting);
         if needed {
             self.awake.notify_one();
@@ -89,6 +92,7 @@ impl<H: BlockHash> Shift<'_, H> {
         let taken = waiting.streams.drain(..count).collect();
         waiting.free_lanes = waiting.free_lanes - self.free_lanes + (free_lanes - count);
         self.free_lanes = free_lanes - count;
+        waiting.is_waking = false;
         self.queue.wake_if_needed(waiting);
         taken
     }

@@ -4,6 +4,10 @@ use super::*;
 use crate::framing::{BLOCK_BYTES, Block};
 use ashlar_runtime::sync::Mutex;
 use futures_util::FutureExt;
+use std::{
+    sync::atomic::{AtomicUsize, Ordering},
+    task::{Context, Wake, Waker},
+};
 
 /// Hashes nothing, notes the first byte of each block, and panics at a block of `POISON`.
 #[derive(Clone, Copy, Debug)]
@@ -131,4 +135,25 @@ async fn workers_end_with_the_last_stream() {
     drop(stream);
     let_the_worker_run().await;
     assert!(queue.upgrade().is_none());
+}
+
+#[tokio::test]
+async fn streams_that_arrive_together_wake_one_worker() {
+    struct Wakes(AtomicUsize);
+    impl Wake for Wakes {
+        fn wake(self: std::sync::Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+    let (service, wakes) = (service(Notes::new(4)), std::sync::Arc::new(Wakes(AtomicUsize::new(0))));
+    let waker = Waker::from(std::sync::Arc::clone(&wakes));
+    let mut workers = [(); 2].map(|()| Box::pin(service.queue.wait()));
+    for worker in &mut workers {
+        assert!(worker.poll_unpin(&mut Context::from_waker(&waker)).is_pending());
+    }
+    let mut streams = [(); 2].map(|()| Digester::new(Arc::clone(&service)));
+    for stream in &mut streams {
+        stream.update(piece(b'a', BLOCK_BYTES)).now_or_never().unwrap().unwrap();
+    }
+    assert_eq!(wakes.0.load(Ordering::Relaxed), 1);
 }
