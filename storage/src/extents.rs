@@ -18,17 +18,31 @@ use ashlar_types::ShardId;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// Writes one piece of a shard to an extent and returns the claim on it. Only the last piece of a shard may have a
-/// length that is not a multiple of a block. Blocks.
+/// Where a piece is written.
+#[derive(Debug)]
+pub(crate) enum Room {
+    /// At the end of the open segment. Up to `spare_bytes` behind the piece are reserved for the next pieces of its shard.
+    New { spare_bytes: u64 },
+    /// At the start of such a reservation.
+    Reserved(Claim),
+}
+
+/// Writes one piece of a shard. Returns the claim on its extent, and that on the room that is left. Only the last piece
+/// of a shard may have a length that is not a multiple of a block. Blocks.
 pub(crate) fn write_piece(
     drive: &Arc<Drive>,
     shard: ShardId,
     parts: &[Bytes],
+    room: Room,
     purpose: Purpose,
-) -> Result<Claim, StoreError> {
+) -> Result<(Claim, Option<Claim>), StoreError> {
     drive.check()?;
     let len = parts.iter().map(|part| width::file(part.len())).sum();
-    let (file, mut claim) = allocate(drive, len, purpose)?;
+    let mut claim = match room {
+        Room::New { spare_bytes } => allocate(drive, len, spare_bytes, purpose)?,
+        Room::Reserved(claim) => claim,
+    };
+    let (file, left) = split(&mut claim, len);
     let offset = claim.extent.offset;
     let failed = |operation, error| drive.write_error(operation, Some(shard), error);
     let writer =
@@ -48,7 +62,21 @@ pub(crate) fn write_piece(
         writer.write_all_at(&blocks, offset)
     };
     written.map_err(|error| failed(FileOperation::Write, error))?;
-    Ok(claim)
+    Ok((claim, left))
+}
+
+/// Shortens a claim to `len`. Returns the file of its segment, and a claim on the remaining blocks.
+fn split(claim: &mut Claim, len: u64) -> (Arc<SegmentFile>, Option<Claim>) {
+    let (whole, taken) = (claim.extent, len.next_multiple_of(BLOCK));
+    let left_len = whole.len.checked_sub(taken).expect("a piece fits its room");
+    claim.extent.len = len;
+    let file = claim.drive.change_tables(|tables| {
+        let segment = tables.segments.get_mut(&whole.segment).expect("a claim keeps its segment");
+        segment.pending += u32::from(left_len > 0);
+        Arc::clone(&segment.file)
+    });
+    let extent = Extent { offset: whole.offset + taken, len: left_len, ..whole };
+    (file, (left_len > 0).then(|| Claim { drive: Arc::clone(&claim.drive), extent, writer: None }))
 }
 
 /// Removes the first `len` bytes.
@@ -70,18 +98,18 @@ fn is_aligned(part: &Bytes) -> bool {
     part.as_ptr().addr().is_multiple_of(ALIGN) && part.len().is_multiple_of(ALIGN)
 }
 
-fn allocate(drive: &Arc<Drive>, len: u64, purpose: Purpose) -> Result<(Arc<SegmentFile>, Claim), StoreError> {
+fn allocate(drive: &Arc<Drive>, len: u64, spare_bytes: u64, purpose: Purpose) -> Result<Claim, StoreError> {
     loop {
-        let room = drive.change_tables(|tables| reserve(tables, len, drive.segment_bytes));
-        if let Some((file, extent)) = room {
-            return Ok((file, Claim { drive: Arc::clone(drive), extent, writer: None }));
+        let room = drive.change_tables(|tables| reserve(tables, len, spare_bytes, drive.segment_bytes));
+        if let Some(extent) = room {
+            return Ok(Claim { drive: Arc::clone(drive), extent, writer: None });
         }
         open_segment(drive, len, purpose)?;
     }
 }
 
-/// Takes room at the end of the open extent segment; seals it if there is too little. `None` if none is open.
-fn reserve(tables: &mut Tables, len: u64, segment_bytes: u64) -> Option<(Arc<SegmentFile>, Extent)> {
+/// Takes whole blocks at the end of the open extent segment; seals it if `len` does not fit. `None` if none is open.
+fn reserve(tables: &mut Tables, len: u64, spare_bytes: u64, segment_bytes: u64) -> Option<Extent> {
     let id = tables.open_extents?;
     let segment = tables.segments.get_mut(&id)?;
     let end = segment.written + len.next_multiple_of(BLOCK);
@@ -89,10 +117,10 @@ fn reserve(tables: &mut Tables, len: u64, segment_bytes: u64) -> Option<(Arc<Seg
         tables.seal_extents(id);
         return None;
     }
-    let extent = Extent { segment: id, epoch: segment.epoch, offset: segment.written, len };
+    let (offset, end) = (segment.written, end + spare_bytes.min(segment_bytes - end) / BLOCK * BLOCK);
     segment.written = end;
     segment.pending += 1;
-    Some((Arc::clone(&segment.file), extent))
+    Some(Extent { segment: id, epoch: segment.epoch, offset, len: end - offset })
 }
 
 /// Makes another segment the open one, unless somebody else just did.

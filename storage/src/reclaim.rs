@@ -290,7 +290,8 @@ fn copy(
         let mut payload = drive.read_span(shard, entry, &body, &span)?;
         for from in span.clone().step_by(width::memory(drive.piece_max())) {
             let piece = take_front(&mut payload, drive.piece_max().min(span.end - from));
-            let claim = extents::write_piece(drive, shard, &piece, Purpose::MovedExtents)?;
+            let room = extents::Room::New { spare_bytes: 0 };
+            let (claim, _) = extents::write_piece(drive, shard, &piece, room, Purpose::MovedExtents)?;
             placed.push(claim.extent);
             claims.push(claim);
         }

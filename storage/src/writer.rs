@@ -1,14 +1,14 @@
 //! Writing one shard.
 //!
 //! Lifecycle: Open -append-> Open -commit-> durable; a dropped, cancelled or failed writer leaves nothing but dead space.
-//! A small shard is gathered and travels in the log. A large one is written to extents while it arrives, a few pieces at a
+//! A small shard is gathered and travels in the log. A large one is written to extents while it arrives, one piece at a
 //! time, and gets its record at the commit; so does a small one whose sender made it rest. Nothing is visible
 //! before.
 
 use crate::{
     drive::Purpose,
     error::StoreError,
-    extents,
+    extents::{self, Room},
     format::{BLOCK, Body, RecordKind},
     open_drive::OpenDrive,
     queue::{Claim, NewShard, Work, new_shard},
@@ -25,9 +25,6 @@ use tokio::sync::oneshot;
 pub const UNIT_MAX_LEN: usize = 4 << 20;
 /// Units of one shard at most; a chunk of the narrowest profile has 1024.
 pub const UNITS_MAX: usize = 65_536;
-/// Pieces of one shard that are written at the same time, while the next is gathered: what a writer holds is not in any
-/// budget but its sender's, and other writers fill the device.
-const DEPTH: usize = 1;
 /// A drive is flushed after so many bytes of pieces. A volatile write cache then empties while the shard arrives.
 const EARLY_FLUSH_BYTES: u64 = 2 << 20;
 
@@ -49,9 +46,11 @@ pub struct ShardWriter {
     gathered: VecDeque<Bytes>,
     gathered_len: u64,
     payload_len: u64,
-    /// Pieces on their way, in order.
-    writing: VecDeque<oneshot::Receiver<Result<Claim, StoreError>>>,
+    /// The piece that is written while the next is gathered. One is enough, because other writers fill the device.
+    writing: Option<oneshot::Receiver<Result<(Claim, Option<Claim>), StoreError>>>,
     claims: Vec<Claim>,
+    /// Room for the next pieces, directly behind the last.
+    reserved: Option<Claim>,
     /// Why it can only be given up.
     over: Option<StoreError>,
     begun: Duration,
@@ -67,8 +66,9 @@ impl ShardWriter {
             gathered: VecDeque::new(),
             gathered_len: 0,
             payload_len: 0,
-            writing: VecDeque::new(),
+            writing: None,
             claims: Vec::new(),
+            reserved: None,
             over: None,
             begun,
         }
@@ -116,11 +116,12 @@ impl ShardWriter {
     /// or on `Failed`, it may or may not exist later, but only whole.
     pub async fn commit(mut self) -> Result<(), StoreError> {
         self.begin()?;
-        let rested = !self.claims.is_empty() || !self.writing.is_empty();
+        let rested = !self.claims.is_empty() || self.writing.is_some();
         let large = rested || self.payload_len > self.store.drive.small_max();
         if large {
             self.write_gathered(self.gathered_len).await?;
         }
+        self.reserved = None;
         let new = self.describe(large)?;
         let memory = self.store.memory.reserve(new.header.stored_len()).await;
         let memory = memory.map_err(|_| StoreError::TooLarge)?;
@@ -163,44 +164,52 @@ impl ShardWriter {
         Ok(())
     }
 
-    /// Writes the first `len` gathered bytes and waits for all pieces that are on their way.
+    /// Writes the first `len` gathered bytes and waits until they are written.
     async fn write_gathered(&mut self, len: u64) -> Result<(), StoreError> {
         let piece_max = self.store.drive.piece_max();
         let kept = self.gathered_len - len;
         while self.gathered_len > kept {
             self.write_piece((self.gathered_len - kept).min(piece_max)).await?;
         }
-        while !self.writing.is_empty() {
-            self.await_piece().await?;
-        }
-        Ok(())
+        self.await_piece().await
     }
 
-    /// Hands the first `len` gathered bytes to a thread; waits for the oldest piece if too many are on their way.
+    /// Waits for the previous piece, then hands at most `len` gathered bytes to a thread.
     async fn write_piece(&mut self, len: u64) -> Result<(), StoreError> {
         debug_assert!(
             len.is_multiple_of(BLOCK) || len == self.gathered_len,
             "only the last piece may be ragged"
         );
-        while self.writing.len() >= DEPTH {
-            self.await_piece().await?;
-        }
+        self.await_piece().await?;
+        let (len, room) = match self.reserved.take() {
+            Some(reserved) => (len.min(reserved.extent.len), Room::Reserved(reserved)),
+            None => (len, Room::New { spare_bytes: self.spare_bytes(len) }),
+        };
         let memory = self.store.memory.reserve(len).await.map_err(|_| StoreError::TooLarge)?;
         let parts = extents::take_front(&mut self.gathered, len);
         self.gathered_len -= len;
         let (drive, shard) = (Arc::clone(&self.store.drive), self.meta.id);
         let work = move || {
             let _memory = memory;
-            extents::write_piece(&drive, shard, &parts, Purpose::NewShards)
+            extents::write_piece(&drive, shard, &parts, room, Purpose::NewShards)
         };
-        self.writing.push_back(self.store.writes.run(work)?);
+        self.writing = Some(self.store.writes.run(work)?);
         Ok(())
     }
 
+    /// The room to reserve behind the next piece, so that concurrent writers do not fragment the shard. It is within the
+    /// announced length, and at most three times the bytes so far, which bounds the space that an aborted upload wastes.
+    fn spare_bytes(&self, piece_len: u64) -> u64 {
+        let ShardMeta { profile, chunk_len, .. } = &self.meta;
+        let announced = chunk_len / profile.row_len() * u64::from(profile.stripe_unit());
+        let written = self.payload_len - self.gathered_len + piece_len;
+        announced.saturating_sub(written).min(3 * written)
+    }
+
     async fn await_piece(&mut self) -> Result<(), StoreError> {
-        let Some(oldest) = self.writing.front_mut() else { return Ok(()) };
-        let claim = oldest.await.unwrap_or(Err(StoreError::Closed))?;
-        self.writing.pop_front();
+        let Some(writing) = self.writing.take() else { return Ok(()) };
+        let (claim, reserved) = writing.await.unwrap_or(Err(StoreError::Closed))?;
+        self.reserved = reserved;
         if claim.extent.offset == BLOCK {
             // The first piece of a segment: now is the time to make the next.
             self.store.housekeeper.notice();

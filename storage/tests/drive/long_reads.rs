@@ -1,11 +1,12 @@
-//! Shards that are read in several steps.
+//! Long shards: their layout, and reading them in several steps.
 
 use super::{
-    fixture::{payload, put, shard_id, units},
+    fixture::{get, meta, payload, put, shard_id, units},
     sim_drive::SimDrive,
 };
 use ashlar_runtime::disk::sim::Operation;
 use ashlar_storage::{DriveStore, StoreError};
+use ashlar_types::ShardMeta;
 use bytes::Bytes;
 
 const LENS: [usize; 16] = [65_536; 16];
@@ -39,4 +40,50 @@ async fn each_step_notices_a_shard_that_was_rewritten_damaged_or_deleted_meanwhi
     assert!(matches!(step(&store, 8).await, Err(StoreError::Corrupt { unit: 9 })));
     store.delete(vec![shard_id(1)]).await.unwrap();
     assert!(matches!(step(&store, 12).await, Err(StoreError::NotFound)));
+}
+
+/// Of a shard with 80 units under 4+2.
+fn announced(number: u8) -> ShardMeta {
+    ShardMeta { chunk_len: 4 * 80 * 65_536, ..meta(shard_id(number)) }
+}
+
+#[tokio::test]
+async fn concurrent_writers_neither_fragment_their_shards_nor_waste_space() {
+    // With rests after every third unit, pieces do not divide the reserved room.
+    for (segment_bytes, rests_every) in [(16 << 20, 4), (16 << 20, 3), (4 << 20, 4)] {
+        let drive = SimDrive::new(segment_bytes);
+        let (store, written) = (drive.open().await, units(1, &[65_536; 80]));
+        let mut writers = [store.put(announced(1)).await.unwrap(), store.put(announced(2)).await.unwrap()];
+        for piece in written.chunks(rests_every) {
+            for writer in &mut writers {
+                for unit in piece {
+                    writer.append(unit.clone()).await.unwrap();
+                }
+                writer.rest().await.unwrap();
+            }
+        }
+        for writer in writers {
+            writer.commit().await.unwrap();
+        }
+        assert_eq!(store.locate(shard_id(1)).unwrap().len, 4 * rests_every as u64 * 65_536);
+        assert!(store.usage().dead < 65_536, "{:?}", store.usage());
+        let store = drive.killed().open().await;
+        for number in [1, 2] {
+            assert!(get(&store, shard_id(number)).await.unwrap() == payload(&written));
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_aborted_write_wastes_at_most_four_times_its_bytes() {
+    let drive = SimDrive::new(16 << 20);
+    let store = drive.open().await;
+    put(&store, shard_id(2), &units(2, &LENS)).await.unwrap();
+    let (before, mut writer) = (store.usage().used, store.put(announced(1)).await.unwrap());
+    for unit in units(1, &LENS[..4]) {
+        writer.append(unit).await.unwrap();
+    }
+    writer.rest().await.unwrap();
+    drop(writer);
+    assert_eq!(store.usage().used - before, 4 * 4 * 65_536);
 }
