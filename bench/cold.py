@@ -38,25 +38,23 @@ WORKLOADS = {
 
 
 def run(target: Target, workloads: list[str], objects: int | None) -> None:
-    """Workloads of one size read the same objects."""
-    for size, count in OBJECTS.items():
-        if not (names := of_size(workloads, size)):
-            continue
+    """Each workload has objects of its own, because a store may treat a second read differently."""
+    for name in workloads:
+        size = WORKLOADS[name].object_bytes
         with target.bucket() as bucket, tempfile.NamedTemporaryFile() as file:
-            urls = [f"{target.url(bucket)}/{number}" for number in range(objects or count)]
+            urls = [f"{target.url(bucket)}/{number}" for number in range(objects or OBJECTS[size])]
             Path(file.name).write_bytes(os.urandom(size))
-            curl.transfer(urls, size, 1 if size == LARGE else 16, upload=Path(file.name))
+            curl.transfer(urls, size, 4 if size == LARGE else 16, upload=Path(file.name))
             with target.degraded_if_asked():
-                servers = target.processes()
-                for name in names:
-                    target.store.record(name, read_objects(name, urls, servers))
+                target.store.record(name, read_objects(name, urls, target.processes()))
 
 
 def read_objects(workload: str, urls: list[str], servers: list[int]) -> Result:
     read = WORKLOADS[workload]
     os.sync()
     if read.is_cached:
-        curl.transfer(urls, read.object_bytes, read.clients)
+        # Ashlar caches on the second read.
+        curl.transfer(urls * 2, read.object_bytes, read.clients)
     else:
         DROP_CACHES.write_text("1")
         # Loading curl from the disk is not part of the measurement.
