@@ -66,9 +66,6 @@ pub trait ShardIo: Send + Sync + 'static {
         units: Range<u32>,
     ) -> Result<Box<dyn ShardSource>, ShardError>;
 
-    /// A hint that these units of a local drive will be read soon.
-    fn read_ahead(&self, _drive: DriveId, _shard: ShardId, _units: Range<u32>) {}
-
     /// Durable on return; shards that do not exist are fine.
     async fn delete(&self, drive: DriveId, shards: Vec<ShardId>) -> Result<(), ShardError>;
 

@@ -83,8 +83,10 @@ pub trait DiskFile: Debug + Send + Sync {
     /// Reads only what is in memory already: `false` if the device would have to be asked, and `out` holds nothing
     /// of value then. Does not block.
     fn read_cached_at(&self, out: &mut [u8], offset: u64) -> io::Result<bool>;
-    /// A hint that these bytes will be read soon. May block, but does not wait for them.
-    fn read_ahead(&self, _offset: u64, _len: u64) {}
+    /// Fills the parts one after another from `offset` on.
+    fn read_parts_at(&self, parts: &mut [&mut [u8]], offset: u64) -> io::Result<()> {
+        read_each(self, parts, offset, 0)
+    }
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()>;
     /// Writes the parts one after another from `offset` on.
     fn write_parts_at(&self, parts: &[&[u8]], offset: u64) -> io::Result<()>;
@@ -106,6 +108,23 @@ pub trait DiskFile: Debug + Send + Sync {
     fn is_empty(&self) -> io::Result<bool> {
         self.len().map(|len| len == 0)
     }
+}
+
+/// Fills each part by a call of its own, except for the first `done` bytes of all.
+fn read_each(
+    file: &(impl DiskFile + ?Sized),
+    parts: &mut [&mut [u8]],
+    mut offset: u64,
+    mut done: usize,
+) -> io::Result<()> {
+    for part in parts {
+        let skip = done.min(part.len());
+        if skip < part.len() {
+            file.read_exact_at(&mut part[skip..], offset + skip as u64)?;
+        }
+        (offset, done) = (offset + part.len() as u64, done - skip);
+    }
+    Ok(())
 }
 
 /// Gives a file at least this length, without space.

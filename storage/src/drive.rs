@@ -14,6 +14,7 @@ use crate::{
     long_reads::LongReads,
     metrics::DriveMetrics,
     planted::{Plant, planted},
+    recent_reads::RecentReads,
     segment_file::{Opener, SegmentFile},
     sync::{
         Arc, Mutex, RwLock,
@@ -106,6 +107,7 @@ pub(crate) struct Drive {
     /// For what is read: new memory would be cleared first.
     pub(crate) buffers: BufPool,
     pub(crate) long_reads: LongReads,
+    pub(crate) recent_reads: RecentReads,
     /// Shards whose record did not verify since the drive was opened, with the number of that record.
     pub(crate) undescribed: Mutex<BTreeSet<(ShardId, u64)>>,
     failure: OnceLock<DriveFailure>,
@@ -182,6 +184,7 @@ impl Drive {
             opening_extents: Mutex::new(()),
             buffers: BufPool::new(BUFFERS_IDLE),
             long_reads: LongReads::default(),
+            recent_reads: RecentReads::default(),
             undescribed: Mutex::new(BTreeSet::new()),
             failure: OnceLock::new(),
             lock: Mutex::new(Some(parts.lock)),

@@ -31,6 +31,7 @@ mod open_drive;
 mod planted;
 mod queue;
 mod reading;
+mod recent_reads;
 mod reclaim;
 mod recovery;
 mod scrub;

@@ -23,6 +23,8 @@ use std::{collections::VecDeque, io, ops::Range};
 const WHOLE_RECORD_MAX: u64 = 32 * 1024;
 /// Payload of at least this length is read past the page cache.
 const DIRECT_PAYLOAD_MIN: u64 = 1 << 20;
+/// Bytes of one buffer, unless a unit is longer. A unit that waits for a slow client keeps its whole buffer in memory.
+const BUFFER_BYTES: u64 = 256 * 1024;
 /// A read of so many units that does not reach the end of its shard is probably followed by another.
 const LONG_STEP_UNITS: usize = 4;
 /// How often a shard that moves is looked up again.
@@ -79,21 +81,6 @@ impl Drive {
             self.metrics.shard_read_bytes.increment(width::file(bytes));
         }
         Ok(read)
-    }
-
-    /// Hints the kernel at the extents of these units. Its own read-ahead follows the segment, in which shards alternate.
-    pub(crate) fn read_ahead(&self, shard: ShardId, units: &Range<u32>) -> Option<()> {
-        let found = self.with_entry(shard, Access::Any, |tables, entry| {
-            entry.and_then(|entry| Some((entry.clone(), tables.file(entry.segment)?)))
-        });
-        let (entry, (file, epoch)) = found.ok()???;
-        let record = self.record_for(shard, &entry, &file, epoch, units, Access::Any).ok()?;
-        let (offset, wanted) = locate(&record.body, units)?;
-        for (extent, at, part) in extent_parts(&entry, offset..offset + len_of(wanted)) {
-            let (file, _) = self.read_tables(|tables| tables.file(extent.segment))?;
-            file.read_ahead(at, part.end - part.start).ok()?;
-        }
-        Some(())
     }
 
     /// What the shard says of itself.
@@ -261,27 +248,27 @@ impl Drive {
             return Ok(Vec::new());
         }
         let (offset, wanted) = locate(&record.body, &units).ok_or(ReadFault::NoSuchUnit(entry.units))?;
-        let len = len_of(wanted);
-        let payload = match &record.payload {
+        let mut payload = match &record.payload {
             Some(payload) => {
-                let range = width::memory(offset)..width::memory(offset + len);
+                let range = width::memory(offset)..width::memory(offset + len_of(wanted));
                 if payload.len() < range.end {
                     return Err(ReadFault::BadUnit(units.start));
                 }
-                payload.slice(range)
+                [payload.slice(range)].into()
             }
-            None => self.payload(entry, offset, len, access).map_err(|fault| match fault {
+            None => self.payload(entry, offset, wanted, access).map_err(|fault| match fault {
                 ReadFault::BadRecord => ReadFault::BadUnit(units.start),
                 ReadFault::Cold | ReadFault::BadUnit(_) | ReadFault::NoSuchUnit(_) | ReadFault::Io(..) => {
                     fault
                 }
             })?,
         };
-        let mut at = 0;
         let mut read = Vec::with_capacity(wanted.len());
         for (sum, unit) in wanted.iter().zip(units) {
-            let bytes = payload.slice(at..at + width::memory(sum.len.into()));
-            at += bytes.len();
+            let bytes = match <[Bytes; 1]>::try_from(take_front(&mut payload, sum.len.into())) {
+                Ok([whole]) => whole,
+                Err(parts) => parts.concat().into(),
+            };
             let skipped = planted(Plant::ChecksumOverWrongRange) && !read.is_empty();
             if !skipped && !verifies(&bytes, sum) {
                 return Err(ReadFault::BadUnit(unit));
@@ -291,15 +278,22 @@ impl Drive {
         Ok(read)
     }
 
-    /// Bytes `offset..offset + len` of a payload that was not read with its record.
-    fn payload(&self, entry: &Entry, offset: u64, len: u64, access: Access) -> Result<Bytes, ReadFault> {
+    /// The bytes of the units at `offset` of a payload that was not read with its record.
+    fn payload(
+        &self,
+        entry: &Entry,
+        offset: u64,
+        units: &[UnitSum],
+        access: Access,
+    ) -> Result<VecDeque<Bytes>, ReadFault> {
+        let len = len_of(units);
         if entry.extents.is_empty() {
             let (file, _) =
                 self.read_tables(|tables| tables.file(entry.segment)).ok_or(ReadFault::BadRecord)?;
             let mut bytes = vec![0; width::memory(len)];
             let start = entry.offset + width::file(RecordHeader::LEN) + u64::from(entry.body_len) + offset;
             fill(&file, &mut bytes, start, access)?;
-            return Ok(bytes.into());
+            return Ok([bytes.into()].into());
         }
         // Long reads go past the page cache, and never keep an async worker.
         if access == Access::Warm && len >= DIRECT_PAYLOAD_MIN {
@@ -307,29 +301,42 @@ impl Drive {
         }
         // Blocks around what is wanted, so that long reads go straight into the buffer.
         let blocks = offset / BLOCK * BLOCK..(offset + len).next_multiple_of(BLOCK);
-        let direct = access == Access::Device || (access == Access::Any && len >= DIRECT_PAYLOAD_MIN);
-        let mut buffer = self.buffers.take(width::memory(blocks.end - blocks.start));
+        let direct = matches!(access, Access::Device | Access::Uncached) || len >= DIRECT_PAYLOAD_MIN;
+        let unit_len = len_of(&units[..1]).max(1).next_multiple_of(BLOCK);
+        let step = (BUFFER_BYTES / unit_len).max(1) * unit_len;
+        let starts = blocks.clone().step_by(width::memory(step));
+        let mut buffers: Vec<_> = starts
+            .map(|start| (start, self.buffers.take(width::memory(step.min(blocks.end - start)))))
+            .collect();
         let mut filled = blocks.start;
-        for (extent, at, part) in extent_parts(entry, blocks.clone()) {
+        for (extent, mut at, part) in extent_parts(entry, blocks.clone()) {
             let (file, epoch) =
                 self.read_tables(|tables| tables.file(extent.segment)).ok_or(ReadFault::BadRecord)?;
             if epoch != extent.epoch {
                 return Err(ReadFault::BadRecord);
             }
-            let out =
-                &mut buffer[width::memory(part.start - blocks.start)..width::memory(part.end - blocks.start)];
+            let outs = buffers.iter_mut().filter_map(|(start, buffer)| {
+                let index = |at: u64| width::memory(at.saturating_sub(*start)).min(buffer.len());
+                let range = index(part.start)..index(part.end);
+                (!range.is_empty()).then(|| &mut buffer[range])
+            });
             if direct {
-                file.read_blocks(out, at).map_err(|error| ReadFault::Io(FileOperation::Read, error))?;
+                let read = file.read_blocks(&mut outs.collect::<Vec<_>>(), at);
+                read.map_err(|error| ReadFault::Io(FileOperation::Read, error))?;
             } else {
-                fill(&file, out, at, access)?;
+                for out in outs {
+                    fill(&file, out, at, access)?;
+                    at += width::file(out.len());
+                }
             }
             filled = part.end;
         }
         if filled < blocks.end {
             return Err(ReadFault::BadRecord);
         }
-        let skip = width::memory(offset - blocks.start);
-        Ok(Bytes::from_owner(buffer).slice(skip..skip + width::memory(len)))
+        let mut bytes = buffers.into_iter().map(|(_, buffer)| Bytes::from_owner(buffer)).collect();
+        take_front(&mut bytes, offset - blocks.start);
+        Ok(bytes)
     }
 }
 

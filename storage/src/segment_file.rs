@@ -70,6 +70,8 @@ pub(crate) enum Access {
     Warm,
     /// From memory or the device; long reads past the page cache.
     Any,
+    /// The same, but all bytes of extents are read past the page cache.
+    Uncached,
     /// From the device.
     Device,
 }
@@ -111,20 +113,16 @@ impl SegmentFile {
     pub(crate) fn read(&self, out: &mut [u8], offset: u64, access: Access) -> io::Result<bool> {
         match access {
             Access::Warm => self.cached.get().map_or(Ok(false), |open| open.file.read_cached_at(out, offset)),
-            Access::Any if out.len() < DIRECT_READ_LEN => {
+            Access::Any | Access::Uncached if out.len() < DIRECT_READ_LEN => {
                 self.cached()?.file.read_exact_at(out, offset).map(|()| true)
             }
-            Access::Any | Access::Device => self.read_direct(out, offset).map(|()| true),
+            Access::Any | Access::Uncached | Access::Device => self.read_direct(out, offset).map(|()| true),
         }
     }
 
-    pub(crate) fn read_ahead(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.cached().map(|open| open.file.read_ahead(offset, len))
-    }
-
-    /// Reads blocks into `out`, which is aligned as `offset` is, without a copy.
-    pub(crate) fn read_blocks(&self, out: &mut [u8], offset: u64) -> io::Result<()> {
-        self.direct()?.file.read_exact_at(out, offset)
+    /// Reads consecutive blocks into the parts, which are aligned as `offset` is, without a copy.
+    pub(crate) fn read_blocks(&self, parts: &mut [&mut [u8]], offset: u64) -> io::Result<()> {
+        self.direct()?.file.read_parts_at(parts, offset)
     }
 
     fn read_direct(&self, out: &mut [u8], offset: u64) -> io::Result<()> {

@@ -178,24 +178,34 @@ impl DriveStore {
         if let Some(warm) = self.0.drive.read_units(shard, units.clone(), Access::Warm)? {
             return Ok(warm);
         }
-        let read = self.0.read_job(move |drive| drive.read_units(shard, units, Access::Any)).await??;
-        self.0.drive.long_reads.mark_cold(shard);
-        read.ok_or(StoreError::NotFound)
+        self.read_on_thread(shard, units, Access::Any).await
     }
 
-    /// Starts to load units into the page cache, unless the drive's read queue is full. Returns at once.
-    pub fn read_ahead(&self, shard: ShardId, units: Range<u32>) {
-        if !units.is_empty()
-            && self.0.drive.long_reads.begin_read_ahead(shard, &units)
-            && let Ok(place) = Arc::clone(&self.0.reading).try_acquire_owned()
-        {
-            let drive = Arc::clone(&self.0.drive);
-            // The read itself reports any error.
-            drop(self.0.reads.run(move || {
-                let _place = place;
-                drive.read_ahead(shard, &units)
-            }));
-        }
+    /// Records that these units are about to be read. Returns whether to use [`Self::read_uncached`]: they are many, and
+    /// were not read recently.
+    pub fn begin_read(&self, shard: ShardId, units: &Range<u32>) -> bool {
+        self.0.drive.recent_reads.record(shard, units)
+    }
+
+    /// Like [`Self::read`], but a large shard is read past the page cache.
+    pub async fn read_uncached(
+        &self,
+        shard: ShardId,
+        units: Range<u32>,
+    ) -> Result<Vec<UnitRead>, StoreError> {
+        self.read_on_thread(shard, units, Access::Uncached).await
+    }
+
+    async fn read_on_thread(
+        &self,
+        shard: ShardId,
+        units: Range<u32>,
+        access: Access,
+    ) -> Result<Vec<UnitRead>, StoreError> {
+        self.0
+            .read_job(move |drive| drive.read_units(shard, units, access))
+            .await??
+            .ok_or(StoreError::NotFound)
     }
 
     /// Removes shards; those that are not there are skipped. Durable on return. When the future is dropped, or on an

@@ -1,4 +1,4 @@
-//! Bare loops that write a file past the page cache, and read it through the page cache.
+//! Bare loops that write a file and read it past the page cache, and read it from the page cache.
 
 use crate::cpu::{STEP_BYTES, STEPS, of_steps};
 use anyhow::{Context, Result, ensure};
@@ -6,11 +6,10 @@ use ashlar_hashing::crc64nvme;
 use ashlar_runtime::{AlignedBuf, Disk, OpenMode, disk::RealDisk};
 use std::path::Path;
 
-/// Steps of one read-ahead hint, and the distance of that hint from the read.
-const HINT_STEPS: usize = 4;
-const AHEAD_STEPS: usize = 16;
+/// Steps of one read from the drive.
+const DIRECT_STEPS: usize = 4;
 
-/// The CPU seconds per GiB of writing, of the first read, and of the second.
+/// The CPU seconds per GiB of writing, of reading from the drive, and of reading from the cache.
 pub(crate) fn write_and_read(dir: &Path) -> Result<[f64; 3]> {
     let path = dir.join(format!("ashlar-floor-{}", std::process::id()));
     let direct = RealDisk.open_direct(&path, OpenMode::CreateNew);
@@ -23,16 +22,21 @@ pub(crate) fn write_and_read(dir: &Path) -> Result<[f64; 3]> {
     direct.allocate(offset(STEPS))?;
     let write = of_steps(STEP_BYTES, |step| Ok(direct.write_all_at(&bytes, offset(step))?))?;
     direct.sync_data()?;
-    let mut read = |step| {
-        cached.read_exact_at(&mut bytes, offset(step))?;
-        ensure!(crc64nvme(&bytes) == crc64, "the drive returned other bytes");
+    let verify = |bytes: &[u8]| {
+        ensure!(crc64nvme(bytes) == crc64, "the drive returned other bytes");
         Ok(())
     };
+    let mut long = AlignedBuf::zeroed(DIRECT_STEPS * STEP_BYTES);
     let cold = of_steps(STEP_BYTES, |step| {
-        if step.is_multiple_of(HINT_STEPS) {
-            cached.read_ahead(offset(step + AHEAD_STEPS), offset(HINT_STEPS));
+        if step.is_multiple_of(DIRECT_STEPS) {
+            direct.read_exact_at(&mut long, offset(step))?;
         }
-        read(step)
+        verify(&long[step % DIRECT_STEPS * STEP_BYTES..][..STEP_BYTES])
     })?;
+    let mut read = |step| {
+        cached.read_exact_at(&mut bytes, offset(step))?;
+        verify(&bytes)
+    };
+    (0..STEPS).try_for_each(&mut read)?;
     Ok([write, cold, of_steps(STEP_BYTES, read)?])
 }

@@ -59,7 +59,7 @@ impl Span {
     }
 }
 
-/// The span after the current one, requested early so that the read does not wait a round trip for it.
+/// The span after the current one, requested early so that the read does not wait for the network or the drive.
 struct Following {
     span: Span,
     source: oneshot::Receiver<Result<Box<dyn ShardSource>, ShardError>>,
@@ -85,18 +85,7 @@ impl Spans {
     ) -> Result<Self, ShardError> {
         let current = Span::reserve(core, wanted, first_unit);
         let source = core.shards.get(drive, wanted.shard, current.units.clone()).await?;
-        let spans = Self { drive, source: Some(source), current, following: None };
-        spans.hint_following(core, wanted);
-        Ok(spans)
-    }
-
-    /// Lets a drive of this node load the next span into the page cache. Units are copied when they are needed, and are
-    /// in the CPU cache then.
-    fn hint_following(&self, core: &Core, wanted: Wanted) {
-        let Range { start, end } = self.current.units;
-        if self.verifies() && end - start > 1 && matches!(wanted.reach, Reach::Rows(_)) {
-            core.shards.read_ahead(self.drive, wanted.shard, end..(end + (end - start)).min(wanted.end_unit));
-        }
+        Ok(Self { drive, source: Some(source), current, following: None })
     }
 
     /// Requests the first span without waiting for it, if there is memory.
@@ -122,13 +111,12 @@ impl Spans {
                 Some(following) => {
                     self.current = following.span;
                     self.source = Some(following.source.await.unwrap_or(Err(ShardError::Unreachable))?);
-                    self.hint_following(core, wanted);
                 }
                 None => *self = Self::open(core, self.drive, wanted, self.next_unit()).await?,
             }
         }
 
-        if self.following.is_none() && self.current.units.end < wanted.end_unit && !self.verifies() {
+        if self.following.is_none() && self.current.units.end < wanted.end_unit {
             self.following = self.request_following(core, wanted);
         }
         self.current.units.start += 1;

@@ -85,7 +85,6 @@ struct Drive {
     commits: usize,
     gets: usize,
     requested: usize,
-    hinted: usize,
     handed_out: usize,
 }
 
@@ -197,11 +196,6 @@ impl Drives {
         self.lock().values().map(|drive| drive.requested).sum()
     }
 
-    /// Units in the read-ahead hints to all drives.
-    pub fn hinted(&self) -> usize {
-        self.lock().values().map(|drive| drive.hinted).sum()
-    }
-
     /// Units given to readers so far.
     pub fn handed_out(&self, drive: DriveId) -> usize {
         self.lock()[&drive].handed_out
@@ -279,10 +273,6 @@ impl ShardIo for Drives {
         let stored = self.shard(drive, shard).ok_or(ShardError::NotFound)?;
         let units = stored.units.into_iter().zip(0..).filter(|(_, index)| units.contains(index)).collect();
         Ok(Box::new(Source { drives: self.clone(), drive, units }))
-    }
-
-    fn read_ahead(&self, drive: DriveId, _: ShardId, units: Range<u32>) {
-        self.change(drive, |drive| drive.hinted += units.len());
     }
 
     async fn delete(&self, drive: DriveId, shards: Vec<ShardId>) -> Result<(), ShardError> {

@@ -269,14 +269,17 @@ async fn the_next_chunk_is_requested_before_the_current_one_ends_and_only_once()
 }
 
 #[tokio::test]
-async fn a_local_drive_gets_a_hint_for_the_second_span_of_every_chunk() {
+async fn local_drives_are_read_ahead_too() {
     // A span has 1,024 of these units.
-    let world = world_of(profile(2, 1, 1030, 0));
-    let bytes = world.bytes(2 * 1030 * 2048);
+    let world = world_of(profile(2, 1, 1100, 0));
+    let bytes = world.bytes(1100 * 2048);
     world.put("k", &bytes).await.unwrap();
     (1..=3).for_each(|drive| world.drives.fault(DriveId(drive), |faults| faults.local = true));
-    assert!(world.read("k").await.unwrap() == bytes);
-    assert_eq!(world.drives.hinted(), 2 * 2 * 6);
+    let read = world.open("k", Selection::Whole).await.unwrap();
+    settle().await;
+    assert_eq!(world.drives.gets(), 2 * 2);
+    assert!(collect(read.body.unwrap()).await.unwrap() == bytes);
+    assert_eq!(world.drives.requested(), 2 * 1100);
 }
 
 #[tokio::test]

@@ -253,12 +253,6 @@ impl ShardIo for ShardClient {
         }
     }
 
-    fn read_ahead(&self, drive: DriveId, shard: ShardId, units: Range<u32>) {
-        if let Ok(store) = self.drives.get(drive) {
-            store.read_ahead(shard, units);
-        }
-    }
-
     async fn delete(&self, drive: DriveId, shards: Vec<ShardId>) -> Result<(), ShardError> {
         match self.route(drive, Size::Small)? {
             DriveRoute::Local(store) => store.delete(shards).await.map_err(shard_error),

@@ -1,25 +1,30 @@
 //! Reads units from a drive of this node, for its own gateway or for another node.
 
-use super::{drives::shard_error, shares::DriveShare};
+use super::{
+    drives::shard_error,
+    shares::{DriveShare, Memory},
+};
 use ashlar_datapath::{ShardError, ShardSource, Unit};
 use ashlar_storage::{DriveStore, UnitRead};
 use ashlar_types::ShardId;
 use async_trait::async_trait;
+use bytes::Bytes;
 use std::{ops::Range, vec};
 
 /// Units of one read call. More would leave the CPU cache before they are sent.
 const BATCH_UNITS: u32 = 4;
-/// The longest read-ahead. Gateways of the first releases request whole shards.
-const AHEAD_UNITS_MAX: u32 = 64;
+/// The same past the page cache, where each call waits for the device and takes two thread switches.
+const UNCACHED_BATCH_UNITS: u32 = 16;
 /// A stripe unit of the usual length.
 pub(super) const UNIT_BYTES: u64 = 64 << 10;
 
-/// A batch is read only when the previous one was taken, so a stalled caller holds none of the shared memory.
+/// A batch is read only when the previous one was taken, so a stalled caller holds only memory that nobody waits for.
 pub(super) struct DriveReader {
     store: DriveStore,
     shard: ShardId,
     /// `None` for this node's gateway, which has reserved memory itself.
     share: Option<DriveShare>,
+    is_uncached: bool,
     unread: Range<u32>,
     batch: vec::IntoIter<UnitRead>,
 }
@@ -32,24 +37,62 @@ impl DriveReader {
         units: Range<u32>,
         share: Option<DriveShare>,
     ) -> Result<Self, ShardError> {
-        if units.end.saturating_sub(units.start) > BATCH_UNITS {
-            store.read_ahead(shard, first(&units, AHEAD_UNITS_MAX));
-        }
-        let mut reader = Self { store, shard, share, unread: units, batch: vec::IntoIter::default() };
+        let is_uncached = store.begin_read(shard, &units);
+        let mut reader =
+            Self { store, shard, share, is_uncached, unread: units, batch: vec::IntoIter::default() };
         reader.read_batch().await?;
         Ok(reader)
     }
 
     async fn read_batch(&mut self) -> Result<(), ShardError> {
-        let units = first(&self.unread, BATCH_UNITS);
-        let _memory = match &self.share {
-            Some(share) => Some(share.reserve(units.len() as u64 * UNIT_BYTES).await?),
-            None => None,
+        let bytes = |units: &Range<u32>| units.len() as u64 * UNIT_BYTES;
+        let short = first(&self.unread, BATCH_UNITS);
+        let long = if self.is_uncached { first(&self.unread, UNCACHED_BATCH_UNITS) } else { short.clone() };
+        let batch = match &self.share {
+            None => self.read(long).await?,
+            // The connection takes a short batch at once, but a long one waits here.
+            Some(share)
+                if long != short
+                    && let Some(memory) = share.try_reserve_spare(bytes(&long)) =>
+            {
+                holding(self.read(long).await?, memory)
+            }
+            Some(share) => {
+                let _memory = share.reserve(bytes(&short)).await?;
+                self.read(short).await?
+            }
         };
-        self.batch = self.store.read(self.shard, units.clone()).await.map_err(shard_error)?.into_iter();
-        self.unread.start = units.end;
+        self.unread.start += u32::try_from(batch.len()).expect("a batch is short");
+        self.batch = batch.into_iter();
         Ok(())
     }
+
+    async fn read(&self, units: Range<u32>) -> Result<Vec<UnitRead>, ShardError> {
+        let Self { store, shard, .. } = self;
+        if self.is_uncached {
+            store.read_uncached(*shard, units).await
+        } else {
+            store.read(*shard, units).await
+        }
+        .map_err(shard_error)
+    }
+}
+
+/// Keeps the memory reserved until the last unit is dropped.
+fn holding(mut batch: Vec<UnitRead>, memory: Memory) -> Vec<UnitRead> {
+    struct Held {
+        bytes: Bytes,
+        _memory: Memory,
+    }
+    impl AsRef<[u8]> for Held {
+        fn as_ref(&self) -> &[u8] {
+            &self.bytes
+        }
+    }
+    if let Some(last) = batch.last_mut() {
+        last.bytes = Bytes::from_owner(Held { bytes: std::mem::take(&mut last.bytes), _memory: memory });
+    }
+    batch
 }
 
 fn first(units: &Range<u32>, count: u32) -> Range<u32> {

@@ -1,8 +1,8 @@
 //! The gRPC shard service: serves this node's drives to its peers.
 //!
 //! A put reads the next unit only after the drive's queue has taken the previous one, and confirms what it
-//! has read, so that the caller stays within a send window. A get reads as its connection asks. Neither holds
-//! memory for a stalled caller.
+//! has read, so that the caller stays within a send window. A get reads as its connection asks. A stalled caller of
+//! either holds no memory that others wait for.
 
 use crate::shards::{
     drives::{Drives, shard_error},

@@ -54,6 +54,12 @@ impl DriveShare {
         Some(Memory { all: self.all.try_reserve(bytes).ok()?, _own: own })
     }
 
+    /// Reserves only if half of both budgets stays free, for memory that a stalled caller may keep.
+    pub(super) fn try_reserve_spare(&self, bytes: u64) -> Option<Memory> {
+        let memory = self.try_reserve(bytes)?;
+        [&self.own, &self.all].iter().all(|budget| budget.available() >= budget.limit() / 2).then_some(memory)
+    }
+
     /// Waits for the drive's share first, so that callers of a slow drive do not block the others.
     /// Cancel-safe.
     pub(super) async fn reserve(&self, bytes: u64) -> Result<Memory, ShardError> {

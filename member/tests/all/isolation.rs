@@ -98,6 +98,10 @@ async fn store(disk: SimDisk, drive: DriveId) -> DriveStore {
 
 /// The first calls use this many payload connections, and all others HTTP/2.
 async fn pair(connections: usize) -> Pair {
+    pair_with(connections, 2 << 20).await
+}
+
+async fn pair_with(connections: usize, read_bytes: u64) -> Pair {
     let (env, gate) = (Env::real(), Arc::new(Gate::default()));
     let passed = Arc::clone(&gate);
     let slow_disk = SimDisk::new().with_delay(move |_| passed.pass());
@@ -119,7 +123,7 @@ async fn pair(connections: usize) -> Pair {
     map.feature_level = Feature::PayloadConnections.level();
     let (map, watched) = watch::channel(Arc::new(map));
 
-    let (writes, reads) = (ByteBudget::new(12 << 20), ByteBudget::new(2 << 20));
+    let (writes, reads) = (ByteBudget::new(12 << 20), ByteBudget::new(read_bytes));
     let service = ShardService {
         drives: Drives::new(stores),
         map: watched.clone(),
@@ -248,6 +252,25 @@ async fn readers_that_stall_within_a_long_shard_lose_their_memory_and_no_unit() 
         }
         assert!(source.next().await.unwrap().is_none());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stalled_readers_keep_long_batches_in_at_most_half_of_a_drives_share() {
+    let pair = pair_with(0, 8 << 20).await;
+    let held = || pair.reads.limit() - pair.reads.available();
+    let mut stalled = Vec::new();
+    for number in 10..20 {
+        pair.write(SOUND, number, 80).await.unwrap();
+        stalled.push(in_time(pair.client.get(SOUND, meta(number).id, 0..80)).await.unwrap());
+    }
+    in_time(pair.use_the_sound_drive()).await;
+    in_time(until(|| [1 << 20, 2 << 20].contains(&held()))).await;
+    for mut source in stalled {
+        for index in 0..80 {
+            assert!(source.next().await.unwrap() == Some(unit(index)), "unit {index}");
+        }
+    }
+    in_time(until(|| held() == 0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,12 +3,12 @@
 //! A direct file checks alignment itself, so that a caller that would fail on a device with 4096-byte sectors fails
 //! on every device.
 
-use super::{Disk, DiskFile, DiskUsage, OpenMode, aligned, lengthen};
+use super::{Disk, DiskFile, DiskUsage, OpenMode, aligned, lengthen, read_each};
 use crate::buf::ALIGN;
 use std::{
     fmt::Debug,
     fs::{File, OpenOptions, TryLockError},
-    io::{self, IoSlice},
+    io::{self, IoSlice, IoSliceMut},
     os::{
         fd::AsRawFd,
         unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
@@ -16,7 +16,7 @@ use std::{
     path::Path,
 };
 
-/// Parts that one `pwritev` takes: `UIO_MAXIOV` of Linux.
+/// Parts that one `preadv` or `pwritev` takes: `UIO_MAXIOV` of Linux.
 const PARTS_PER_CALL: usize = 1024;
 /// Unit of `st_blocks`, whatever the block size of the file system.
 const STAT_BLOCK: u64 = 512;
@@ -244,13 +244,15 @@ impl DiskFile for RealFile {
         }
     }
 
-    #[allow(unsafe_code, reason = "posix_fadvise has no safe wrapper in the standard library")]
-    fn read_ahead(&self, offset: u64, len: u64) {
-        // A length of 0 would mean the rest of the file.
-        if let (Ok(offset), Ok(len @ 1..)) = (position(offset), position(len)) {
-            // SAFETY: no memory is passed; the descriptor is open. The read itself reports any error.
-            unsafe { libc::posix_fadvise(self.file.as_raw_fd(), offset, len, libc::POSIX_FADV_WILLNEED) };
-        }
+    fn read_parts_at(&self, parts: &mut [&mut [u8]], offset: u64) -> io::Result<()> {
+        parts.iter().try_for_each(|part| self.check_aligned(part, offset))?;
+        let mut slices: Vec<_> =
+            parts.iter_mut().take(PARTS_PER_CALL).map(|part| IoSliceMut::new(part)).collect();
+        let read = match rustix::io::preadv(&self.file, &mut slices, offset) {
+            Err(rustix::io::Errno::INTR) => 0,
+            read => read?,
+        };
+        read_each(self, parts, offset, self.progress(read))
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {

@@ -63,13 +63,13 @@ impl<'a> Window<'a> {
         if self.bytes.len() != len {
             self.bytes = AlignedBuf::zeroed(len);
         }
-        if self.file.read_blocks(&mut self.bytes, start).is_ok() {
+        if self.file.read_blocks(&mut [&mut self.bytes], start).is_ok() {
             return;
         }
         // What cannot be read is zeros: it does not verify, and what is around it may.
         let mut offset = start;
         for block in self.bytes.chunks_mut(width::memory(BLOCK)) {
-            if self.file.read_blocks(block, offset).is_err() {
+            if self.file.read_blocks(&mut [block], offset).is_err() {
                 block.fill(0);
                 self.unreadable_end = self.unreadable_end.max(offset + BLOCK);
             }

@@ -8,6 +8,7 @@ use ashlar_runtime::disk::sim::Operation;
 use ashlar_storage::{DriveStore, StoreError};
 use ashlar_types::ShardMeta;
 use bytes::Bytes;
+use futures_util::FutureExt;
 
 const LENS: [usize; 16] = [65_536; 16];
 
@@ -40,6 +41,27 @@ async fn each_step_notices_a_shard_that_was_rewritten_damaged_or_deleted_meanwhi
     assert!(matches!(step(&store, 8).await, Err(StoreError::Corrupt { unit: 9 })));
     store.delete(vec![shard_id(1)]).await.unwrap();
     assert!(matches!(step(&store, 12).await, Err(StoreError::NotFound)));
+}
+
+#[tokio::test]
+async fn an_uncached_read_is_verified_and_leaves_nothing_in_the_cache() {
+    // Odd lengths let units cross buffers, and short segments let them cross extents.
+    for (segment_bytes, len) in [(4 << 20, 65_536), (512 << 10, 65_536), (512 << 10, 70_001)] {
+        let drive = SimDrive::new(segment_bytes);
+        let written = units(1, &[len; 16]);
+        let store = drive.open().await;
+        put(&store, shard_id(1), &written).await.unwrap();
+        let read = store.read_uncached(shard_id(1), 1..15).await.unwrap();
+        assert!(read.into_iter().map(|unit| unit.bytes).eq(payload(&written[1..15])));
+        assert!(step(&store, 4).now_or_never().is_none());
+        step(&store, 4).await.unwrap();
+        assert!(step(&store, 4).now_or_never().is_some(), "a plain read is cached");
+        drive.damage(&store.locate(shard_id(1)).unwrap(), 2 * len as u64);
+        assert!(matches!(
+            store.read_uncached(shard_id(1), 1..15).await,
+            Err(StoreError::Corrupt { unit: 2 })
+        ));
+    }
 }
 
 /// Of a shard with 80 units under 4+2.

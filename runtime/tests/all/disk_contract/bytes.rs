@@ -30,6 +30,11 @@ pub(crate) fn parts_are_written_one_after_another(place: TestDir<'_>) {
     let parts: Vec<&[u8]> = many.iter().map(|part| &part[..]).collect();
     file.write_parts_at(&parts, 1).unwrap();
     assert_eq!(read(&*file)[1..], many.concat());
+    let mut found = vec![0; 3 * many.len()];
+    let mut parts: Vec<&mut [u8]> = found.chunks_mut(7).collect();
+    assert_eq!(kind(file.read_parts_at(&mut parts, 2)), ErrorKind::UnexpectedEof);
+    file.read_parts_at(&mut parts, 1).unwrap();
+    assert_eq!(found, many.concat());
 }
 
 pub(crate) fn a_read_past_the_end_fails_and_a_write_past_it_leaves_zeros(place: TestDir<'_>) {
