@@ -27,15 +27,17 @@ pub(crate) enum Room {
     Reserved(Claim),
 }
 
-/// Writes one piece of a shard. Returns the claim on its extent, and that on the room that is left. Only the last piece
-/// of a shard may have a length that is not a multiple of a block. Blocks.
+/// The claim on the extent of a piece, and that on the room that is left.
+pub(crate) type Written = (Claim, Option<Claim>);
+
+/// Writes one piece of a shard. Only the last piece may have a length that is not a multiple of a block. Blocks.
 pub(crate) fn write_piece(
     drive: &Arc<Drive>,
     shard: ShardId,
     parts: &[Bytes],
     room: Room,
     purpose: Purpose,
-) -> Result<(Claim, Option<Claim>), StoreError> {
+) -> Result<Written, StoreError> {
     drive.check()?;
     let len = parts.iter().map(|part| width::file(part.len())).sum();
     let mut claim = match room {

@@ -8,7 +8,7 @@
 use crate::{
     drive::Purpose,
     error::StoreError,
-    extents::{self, Room},
+    extents::{self, Room, Written},
     format::{BLOCK, Body, RecordKind},
     open_drive::OpenDrive,
     queue::{Claim, NewShard, Work, new_shard},
@@ -25,6 +25,8 @@ use tokio::sync::oneshot;
 pub const UNIT_MAX_LEN: usize = 4 << 20;
 /// Units of one shard at most; a chunk of the narrowest profile has 1024.
 pub const UNITS_MAX: usize = 65_536;
+/// So much free space, or half of a smaller drive, is never reserved: stalled uploads must not fill a drive with nothing.
+const UNRESERVED_BYTES: u64 = 4 << 30;
 /// A drive is flushed after so many bytes of pieces. A volatile write cache then empties while the shard arrives.
 const EARLY_FLUSH_BYTES: u64 = 2 << 20;
 
@@ -47,7 +49,7 @@ pub struct ShardWriter {
     gathered_len: u64,
     payload_len: u64,
     /// The piece that is written while the next is gathered. One is enough, because other writers fill the device.
-    writing: Option<oneshot::Receiver<Result<(Claim, Option<Claim>), StoreError>>>,
+    writing: Option<oneshot::Receiver<Result<Written, StoreError>>>,
     claims: Vec<Claim>,
     /// Room for the next pieces, directly behind the last.
     reserved: Option<Claim>,
@@ -203,7 +205,8 @@ impl ShardWriter {
         let ShardMeta { profile, chunk_len, .. } = &self.meta;
         let announced = chunk_len / profile.row_len() * u64::from(profile.stripe_unit());
         let written = self.payload_len - self.gathered_len + piece_len;
-        announced.saturating_sub(written).min(3 * written)
+        let (spare, drive) = (announced.saturating_sub(written).min(3 * written), &self.store.drive);
+        if spare > 0 && drive.usage().free > UNRESERVED_BYTES.min(drive.capacity / 2) { spare } else { 0 }
     }
 
     async fn await_piece(&mut self) -> Result<(), StoreError> {

@@ -97,15 +97,17 @@ async fn concurrent_writers_neither_fragment_their_shards_nor_waste_space() {
 }
 
 #[tokio::test]
-async fn an_aborted_write_wastes_at_most_four_times_its_bytes() {
-    let drive = SimDrive::new(16 << 20);
-    let store = drive.open().await;
-    put(&store, shard_id(2), &units(2, &LENS)).await.unwrap();
-    let (before, mut writer) = (store.usage().used, store.put(announced(1)).await.unwrap());
-    for unit in units(1, &LENS[..4]) {
-        writer.append(unit).await.unwrap();
+async fn a_stalled_write_takes_four_times_its_bytes_unless_space_is_short() {
+    for (kept, factor) in [(0, 4), (600 << 20, 1)] {
+        let drive = SimDrive::new(16 << 20);
+        let store = drive.open().await;
+        store.set_kept(kept);
+        put(&store, shard_id(2), &units(2, &LENS)).await.unwrap();
+        let (before, mut writer) = (store.usage().used, store.put(announced(1)).await.unwrap());
+        for unit in units(1, &LENS[..4]) {
+            writer.append(unit).await.unwrap();
+        }
+        writer.rest().await.unwrap();
+        assert_eq!(store.usage().used - before, factor * 4 * 65_536);
     }
-    writer.rest().await.unwrap();
-    drop(writer);
-    assert_eq!(store.usage().used - before, 4 * 4 * 65_536);
 }
