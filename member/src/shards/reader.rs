@@ -27,6 +27,8 @@ pub(super) struct DriveReader {
     is_uncached: bool,
     unread: Range<u32>,
     batch: vec::IntoIter<UnitRead>,
+    /// Of the unit after the batch.
+    error: Option<ShardError>,
 }
 
 impl DriveReader {
@@ -38,13 +40,21 @@ impl DriveReader {
         share: Option<DriveShare>,
     ) -> Result<Self, ShardError> {
         let is_uncached = store.begin_read(shard, &units);
-        let mut reader =
-            Self { store, shard, share, is_uncached, unread: units, batch: vec::IntoIter::default() };
+        let mut reader = Self {
+            store,
+            shard,
+            share,
+            is_uncached,
+            unread: units,
+            batch: vec::IntoIter::default(),
+            error: None,
+        };
         reader.read_batch().await?;
         Ok(reader)
     }
 
     async fn read_batch(&mut self) -> Result<(), ShardError> {
+        self.error.take().map_or(Ok(()), Err)?;
         let bytes = |units: &Range<u32>| units.len() as u64 * UNIT_BYTES;
         let short = first(&self.unread, BATCH_UNITS);
         let long = if self.is_uncached { first(&self.unread, UNCACHED_BATCH_UNITS) } else { short.clone() };
@@ -67,7 +77,38 @@ impl DriveReader {
         Ok(())
     }
 
-    async fn read(&self, units: Range<u32>) -> Result<Vec<UnitRead>, ShardError> {
+    /// One damaged unit fails a whole batch. The units before it are returned first, because their rows may need them.
+    async fn read(&mut self, units: Range<u32>) -> Result<Vec<UnitRead>, ShardError> {
+        let mut error = match self.read_all(units.clone()).await {
+            Ok(batch) => return Ok(batch),
+            Err(error) => error,
+        };
+        let end = if let ShardError::Corrupt { unit } = error {
+            unit
+        } else if error == ShardError::Failed {
+            // An I/O error names no unit. It is the last one unless another fails.
+            units.end.saturating_sub(1)
+        } else {
+            return Err(error);
+        };
+        let mut batch = Vec::new();
+        for unit in units.start..end {
+            match self.read_all(unit..unit + 1).await {
+                Ok(read) => batch.extend(read),
+                Err(earlier) => {
+                    error = earlier;
+                    break;
+                }
+            }
+        }
+        if batch.is_empty() {
+            return Err(error);
+        }
+        self.error = Some(error);
+        Ok(batch)
+    }
+
+    async fn read_all(&self, units: Range<u32>) -> Result<Vec<UnitRead>, ShardError> {
         let Self { store, shard, .. } = self;
         if self.is_uncached {
             store.read_uncached(*shard, units).await

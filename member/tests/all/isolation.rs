@@ -77,6 +77,7 @@ struct Pair {
     gate: Arc<Gate>,
     writes: ByteBudget,
     reads: ByteBudget,
+    sound_disk: SimDisk,
     _map: watch::Sender<Arc<ClusterMap>>,
     _server: TaskHandle,
 }
@@ -107,8 +108,11 @@ async fn pair_with(connections: usize, read_bytes: u64) -> Pair {
     let slow_disk = SimDisk::new().with_delay(move |_| passed.pass());
     let on = FaultOn { operation: Operation::Write, path_contains: String::new(), nth: 0 };
     slow_disk.faults().inject_lasting(Fault { on, kind: FaultKind::Slow(Duration::MAX) });
-    let stores =
-        BTreeMap::from([(SOUND, store(SimDisk::new(), SOUND).await), (SLOW, store(slow_disk, SLOW).await)]);
+    let sound_disk = SimDisk::new();
+    let stores = BTreeMap::from([
+        (SOUND, store(sound_disk.clone(), SOUND).await),
+        (SLOW, store(slow_disk, SLOW).await),
+    ]);
 
     let listener = ashlar_rpc::bind(&env, "127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -146,7 +150,7 @@ async fn pair_with(connections: usize, read_bytes: u64) -> Pair {
     };
     client.peers.set_payload_connections(connections);
     in_time(fill_pool(client.peers.bulk(&address), connections)).await;
-    Pair { client, address, gate, writes, reads, _map: map, _server: server }
+    Pair { client, address, gate, writes, reads, sound_disk, _map: map, _server: server }
 }
 
 async fn fill_pool(service: PeerService, count: usize) {
@@ -271,6 +275,22 @@ async fn stalled_readers_keep_long_batches_in_at_most_half_of_a_drives_share() {
         }
     }
     in_time(until(|| held() == 0)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_units_before_an_unreadable_sector_are_delivered() {
+    let pair = pair(0).await;
+    pair.write(SOUND, 9, 4).await.unwrap();
+    // The batch fails, two units are read singly, and the third fails. The drive tries each failed read twice.
+    for nth in [0, 1, 4, 5] {
+        let on = FaultOn { operation: Operation::Read, path_contains: "extents/".into(), nth };
+        pair.sound_disk.inject(Fault { on, kind: FaultKind::Eio });
+    }
+    let mut source = pair.client.get(SOUND, meta(9).id, 0..4).await.unwrap();
+    for index in 0..2 {
+        assert!(source.next().await.unwrap() == Some(unit(index)));
+    }
+    assert_eq!(source.next().await.err(), Some(ShardError::Failed));
 }
 
 #[tokio::test(flavor = "multi_thread")]

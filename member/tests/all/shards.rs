@@ -9,7 +9,7 @@ use ashlar_member::shards::{
 };
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};
 use ashlar_rpc::{Peers, RpcIdentity};
-use ashlar_runtime::{ByteBudget, Env, TaskHandle};
+use ashlar_runtime::{ByteBudget, Env, OpenMode, TaskHandle};
 use ashlar_storage::{DriveIdentity, DriveOptions, DriveStore, FormatOptions};
 use ashlar_types::{
     BlobId, BucketId, ChunkId, ClusterId, DriveId, DriveUuid, FailureDomain, GroupId, Interval, NodeId,
@@ -153,6 +153,27 @@ async fn a_unit_that_changed_on_its_way_is_not_acknowledged() {
     let appended = sink.append(wrong).await;
     assert!(appended.is_err() || sink.commit().await.is_err());
     assert_eq!(pair.store.stat(meta(3).id).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn the_units_before_a_damaged_one_are_delivered() {
+    let pair = pair().await;
+    let mut sink = pair.client.put(SERVED, meta(0)).await.unwrap();
+    for byte in 0..200 {
+        sink.append(unit(byte)).await.unwrap();
+    }
+    sink.commit().await.unwrap();
+    let place = pair.store.locate(meta(0).id).unwrap();
+    let file = Env::real().disk.open(&place.path, OpenMode::ReadWrite).unwrap();
+    file.write_all_at(b"x", place.offset + 6500).unwrap();
+    // The first read bypasses the page cache, and the second uses it.
+    for _ in 0..2 {
+        let mut source = pair.client.get(SERVED, meta(0).id, 0..16).await.unwrap();
+        for byte in 0..6 {
+            assert_eq!(source.next().await, Ok(Some(unit(byte))));
+        }
+        assert_eq!(source.next().await, Err(ShardError::Corrupt { unit: 6 }));
+    }
 }
 
 async fn put_short(pair: &Pair, drive: DriveId, unit: Unit) -> Result<(), ShardError> {
