@@ -2,7 +2,10 @@
 
 use crate::{settings::Settings, trust::Trust};
 use ashlar_runtime::Env;
-use rustls::{ClientConfig, crypto::ring};
+use rustls::{
+    ClientConfig,
+    crypto::{CryptoProvider, aws_lc_rs, ring},
+};
 use std::sync::Arc;
 
 #[derive(Clone)]
@@ -23,7 +26,10 @@ impl Outbound {
 
     /// The TLS setup for any protocol. `host` selects the client certificate.
     pub fn tls(&self, trust: &Trust, host: &str) -> ClientConfig {
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        // The ciphers of aws-lc are faster: decision 0010.
+        let cipher_suites = aws_lc_rs::DEFAULT_CIPHER_SUITES.to_vec();
+        let provider = CryptoProvider { cipher_suites, ..ring::default_provider() };
+        let config = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")
             .dangerous()

@@ -3,7 +3,7 @@
 use crate::cpu::{SMALL_BYTES, STEP_BYTES, of_steps};
 use anyhow::{Result, anyhow};
 use ashlar_hashing::crc64nvme;
-use ring::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use std::{
     hint::black_box,
     io::{Read, Write},
