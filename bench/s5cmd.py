@@ -50,8 +50,8 @@ def run(target: Target, workload: str, objects: int | None) -> None:
         usage = copy(target, plan, f"{sent}/*", f"s3://{bucket}/")
         with target.degraded_if_asked():
             copy(target, plan, f"s3://{bucket}/*", f"{received}/")
-            if "GET" in workload:
-                # The first download has filled the page cache, as the warm-up of `ashlar bench` does.
+            # Two downloads fill the page cache, as the warm-up of `ashlar bench` does. The third is measured.
+            for _ in range(2 if "GET" in workload else 0):
                 shutil.rmtree(received)
                 usage = copy(target, plan, f"s3://{bucket}/*", f"{received}/")
         for file in (received / name for name in names):
