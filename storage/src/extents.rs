@@ -18,7 +18,7 @@ use ashlar_types::ShardId;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
-/// Where a piece is written.
+/// The room that a piece is written to.
 #[derive(Debug)]
 pub(crate) enum Room {
     /// At the end of the open segment. Up to `spare_bytes` behind the piece are reserved for the next pieces of its shard.

@@ -27,7 +27,7 @@ pub(super) struct DriveReader {
     is_uncached: bool,
     unread: Range<u32>,
     batch: vec::IntoIter<UnitRead>,
-    /// Of the unit after the batch.
+    /// The error of the unit after the batch.
     error: Option<ShardError>,
 }
 

@@ -64,7 +64,7 @@ async fn an_uncached_read_is_verified_and_leaves_nothing_in_the_cache() {
     }
 }
 
-/// Of a shard with 80 units under 4+2.
+/// The description of a shard with 80 units under 4+2.
 fn announced(number: u8) -> ShardMeta {
     ShardMeta { chunk_len: 4 * 80 * 65_536, ..meta(shard_id(number)) }
 }
