@@ -69,6 +69,11 @@ impl Round {
         }
     }
 
+    /// A writer reserves room for what is announced: nothing, a little less than a huge shard, or more than any shard.
+    fn announced_rows(self) -> u64 {
+        (self.0 / 16) % 3
+    }
+
     /// Half of the shards are parity, whose units carry the CRCs of a stripe.
     fn is_parity(self) -> bool {
         (self.0 / 16) % 2 == 1
@@ -91,7 +96,10 @@ impl Contents {
         stat: &ShardStat,
         read: &[UnitRead],
     ) -> Result<Round, &'static str> {
-        let round = Round(stat.meta.chunk_len);
+        let ShardOwner::Version(VersionUid(round)) = stat.meta.owner else {
+            return Err("its owner is not a version");
+        };
+        let round = Round(u64::try_from(round).map_err(|_| "its owner is not a round")?);
         let units = self.units(round);
         let len: u64 = units.iter().map(|unit| unit.bytes.len() as u64).sum();
         if stat.meta != meta(number, round) {
@@ -143,7 +151,7 @@ pub(crate) fn meta(number: u8, round: Round) -> ShardMeta {
         pg: PgId(1),
         interval: Interval(2),
         profile: Profile::new(4, 2, FailureDomain::Node).expect("4+2 is a profile"),
-        chunk_len: round.0,
+        chunk_len: round.announced_rows() * 4 * 65_536,
         group: GroupId(1),
         write_epoch: WriteEpoch(4),
         owner: ShardOwner::Version(VersionUid(u128::from(round.0))),

@@ -57,7 +57,8 @@ fn meta(id: ShardId) -> ShardMeta {
         pg: PgId(1),
         interval: Interval(2),
         profile: Profile::new(4, 2, FailureDomain::Node).unwrap(),
-        chunk_len: 12345,
+        // Shards of 1 MiB, so that some writers leave reserved room unused and others outgrow it.
+        chunk_len: 4 << 20,
         group: GroupId(1),
         write_epoch: WriteEpoch(4),
         owner: ShardOwner::Version(VersionUid(77)),
