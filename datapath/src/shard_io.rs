@@ -14,6 +14,20 @@ pub struct Unit {
     pub sum: UnitSum,
 }
 
+/// Bytes that keep their `memory` reserved until the last reference to them is dropped.
+pub fn counted(bytes: Bytes, memory: impl Send + 'static) -> Bytes {
+    struct Counted<M> {
+        bytes: Bytes,
+        _memory: M,
+    }
+    impl<M> AsRef<[u8]> for Counted<M> {
+        fn as_ref(&self) -> &[u8] {
+            &self.bytes
+        }
+    }
+    Bytes::from_owner(Counted { bytes, _memory: memory })
+}
+
 /// Why a drive did not do what it was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ShardError {
@@ -52,7 +66,7 @@ pub trait ShardIo: Send + Sync + 'static {
         false
     }
 
-    /// As `put` for a shard of one unit, but the drive may be asked only at the commit, and refuse the shard then.
+    /// As `put` for a shard of a few units, but the drive may be asked only at the commit, and refuse the shard then.
     async fn put_short(&self, drive: DriveId, meta: ShardMeta) -> Result<Box<dyn ShardSink>, ShardError> {
         self.put(drive, meta).await
     }

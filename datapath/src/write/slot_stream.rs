@@ -4,8 +4,8 @@
 //! and no memory.
 //! Lifecycle: open -send*-> (commit -> ended) or (dropped or cancelled -> ended without a shard).
 
-use crate::shard_io::{ShardError, ShardSink, Unit};
-use ashlar_runtime::{ByteBudget, Reservation, TaskHandle, Tasks};
+use crate::shard_io::{ShardError, ShardSink, Unit, counted};
+use ashlar_runtime::{ByteBudget, TaskHandle, Tasks};
 use ashlar_types::DriveId;
 use bytes::Bytes;
 use std::sync::Arc;
@@ -125,21 +125,7 @@ fn detached(unit: Unit, budget: &ByteBudget) -> Unit {
         return unit;
     }
     let Ok(memory) = budget.try_reserve(unit.bytes.len() as u64) else { return unit };
-    Unit {
-        bytes: Bytes::from_owner(CountedCopy { bytes: unit.bytes.to_vec(), _memory: memory }),
-        sum: unit.sum,
-    }
-}
-
-struct CountedCopy {
-    bytes: Vec<u8>,
-    _memory: Reservation,
-}
-
-impl AsRef<[u8]> for CountedCopy {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
+    Unit { bytes: counted(Bytes::copy_from_slice(&unit.bytes), memory), sum: unit.sum }
 }
 
 async fn drain(

@@ -4,11 +4,10 @@ use super::{
     drives::shard_error,
     shares::{DriveShare, Memory},
 };
-use ashlar_datapath::{ShardError, ShardSource, Unit};
+use ashlar_datapath::{ShardError, ShardSource, Unit, counted};
 use ashlar_storage::{DriveStore, UnitRead};
 use ashlar_types::ShardId;
 use async_trait::async_trait;
-use bytes::Bytes;
 use std::{ops::Range, vec};
 
 /// Units of one read call. More would leave the CPU cache before they are sent.
@@ -121,17 +120,8 @@ impl DriveReader {
 
 /// Keeps the memory reserved until the last unit is dropped.
 fn holding(mut batch: Vec<UnitRead>, memory: Memory) -> Vec<UnitRead> {
-    struct Held {
-        bytes: Bytes,
-        _memory: Memory,
-    }
-    impl AsRef<[u8]> for Held {
-        fn as_ref(&self) -> &[u8] {
-            &self.bytes
-        }
-    }
     if let Some(last) = batch.last_mut() {
-        last.bytes = Bytes::from_owner(Held { bytes: std::mem::take(&mut last.bytes), _memory: memory });
+        last.bytes = counted(std::mem::take(&mut last.bytes), memory);
     }
     batch
 }
