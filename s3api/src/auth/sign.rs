@@ -9,7 +9,7 @@ pub use version_2::SigV2Signer;
 use super::{
     ALGORITHM, AMZ_CONTENT_SHA256, AMZ_DATE, ChunkSigner, canonical,
     claim::string_to_sign,
-    credential::{SERVICE, SigningKey, TERMINAL},
+    credential::{Credential, SERVICE, SigningKey, TERMINAL},
     hex, payload,
 };
 use crate::{
@@ -169,9 +169,14 @@ impl SigV4Signer {
     }
 
     fn scope(&self, timestamp: &str) -> (String, SigningKey) {
-        let date = timestamp.split('T').next().unwrap_or_default();
-        let scope = format!("{date}/{}/{}/{TERMINAL}", self.region, self.service);
-        (scope, SigningKey::derive(&self.secret, date, &self.region, self.service))
+        let credential = Credential {
+            access_key_id: self.access_key_id.clone(),
+            date: timestamp.split('T').next().unwrap_or_default().to_owned(),
+            region: self.region.clone(),
+            service: self.service.to_owned(),
+            terminal: TERMINAL.to_owned(),
+        };
+        (credential.scope(), credential.signing_key(&self.secret))
     }
 }
 
