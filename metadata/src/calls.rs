@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Raft messages   address, message    -> its reply; both are in `raft::wire`
-//! READ_INDEX      address             -> Answered<u64>
+//! READ_INDEX      address, Witness?   -> Answered<u64>
 //! PROBE           address, raft id    -> Probed
 //! PROPOSE, QUERY  Proposal, Question  -> Answered<Outcome>, Answered<Answer>
 //! CLOCK           nothing             -> Timestamp

@@ -26,6 +26,7 @@ pub(crate) mod stored;
 pub(crate) mod types;
 pub(crate) mod watch;
 pub(crate) mod wire;
+mod witness;
 
 #[cfg(test)]
 mod golden;

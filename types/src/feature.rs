@@ -164,6 +164,8 @@ features! {
     MetadataArchive = 6, "the metadata archive";
     History = 6, "bucket history and snapshots";
     CaReplacement = 6, "replacing the CA";
+    /// A follower sends its vote with a request for a read index.
+    ReadWitnesses = 6, "reads at followers in one round trip";
 }
 
 impl Feature {

@@ -54,8 +54,9 @@ impl Service {
     }
 
     async fn read_index(&self, payload: Bytes) -> Result<Bytes, Status> {
-        let replica = self.target(Address::take(payload)?.0)?;
-        let index = replica.read_index().await;
+        let (address, request) = Address::take(payload)?;
+        let replica = self.target(address)?;
+        let index = replica.read_index(&request).await;
         Ok(answered(Some(&replica), index))
     }
 

@@ -197,6 +197,11 @@ fn transfers_of_leadership_keep_their_bytes() {
 }
 
 #[test]
+fn witnesses_keep_their_bytes() {
+    sent_as(wire::Witness { follower: CANDIDATE, vote: leader().into() }, "03818080802007818080801001");
+}
+
+#[test]
 fn snapshots_keep_their_bytes() {
     let head = sent_as(
         wire::SnapshotHead::new(leader(), &position()),

@@ -4,6 +4,7 @@
 //! Owns the queue of readers that wait for an index and the rounds that fetch one: from this replica's own Raft where
 //! it leads (a majority confirms that it still does), from the leader's node elsewhere. One round is under way at a
 //! time and answers everybody who came before it began, so a round costs the same for one reader as for a thousand.
+//! A follower's round may need no heartbeats: see [`witness`](super::witness).
 //! Invariant: an index never answers a reader that came after its round had begun.
 
 use super::{
@@ -11,8 +12,9 @@ use super::{
     network::AddressBook,
     replica::{Replica, Shared, forward},
     runtime::Runtime,
-    types::{RaftTypes, replica},
+    types::{RaftTypes, StoredMembership, replica},
     wire,
+    witness::{View, are_a_majority},
 };
 use crate::calls::{self, Address, Answered, Refused, Reply};
 use ashlar_catalog::{
@@ -22,7 +24,7 @@ use ashlar_catalog::{
 };
 use ashlar_rpc::Peers;
 use ashlar_runtime::{ClockExt, Env, RngExt, TaskHandle, sync::lock};
-use ashlar_types::{GroupId, ReplicaId};
+use ashlar_types::{Feature, GroupId, ReplicaId};
 use openraft::{
     Raft,
     async_runtime::{instant::Instant as _, watch::WatchReceiver as _},
@@ -38,6 +40,8 @@ const READERS: usize = 16_384;
 const ASK_LIMIT: Duration = Duration::from_millis(1_500);
 /// A follower that does not cover the index by then sends its reader to the leader.
 const BEHIND_LIMIT: Duration = Duration::from_millis(500);
+/// Under load, a round first lets the other tasks run this often, so that requests that have arrived can join it.
+const GATHER_TURNS: usize = 4;
 
 type Reader = oneshot::Sender<Result<u64, Refused>>;
 
@@ -79,8 +83,15 @@ impl Reads {
 const STOPPED: Refused = Refused::Unknown("the replica has stopped");
 
 async fn drive(mut readers: mpsc::Receiver<Reader>, mut rounds: impl Rounds) {
-    let mut batch = Vec::new();
+    let (mut batch, mut was_shared) = (Vec::new(), false);
     while readers.recv_many(&mut batch, READERS).await > 0 {
+        if was_shared || batch.len() > 1 {
+            for _ in 0..GATHER_TURNS {
+                tokio::task::yield_now().await;
+            }
+            batch.extend(std::iter::from_fn(|| readers.try_recv().ok()).take(READERS));
+        }
+        was_shared = batch.len() > 1;
         batch.retain(|reader| !reader.is_closed());
         if batch.is_empty() {
             continue;
@@ -154,11 +165,28 @@ impl ReplicaRef {
         }
     }
 
+    /// `None` where the leader would have no use for it.
+    async fn witness(&self, leader: u64) -> Option<wire::Witness> {
+        let follower = self.id.raft_id();
+        let is_enough = |members: &StoredMembership| {
+            are_a_majority(members.membership().get_joint_config(), leader, follower)
+        };
+        let is_useful = self.book.0.borrow().has(Feature::ReadWitnesses)
+            && is_enough(&self.raft.server_metrics().borrow_watched().membership_config);
+        if !is_useful {
+            return None;
+        }
+        let vote = self.raft.with_raft_state(|state| *state.vote_ref()).await.ok()?;
+        Some(wire::Witness { follower, vote: vote.into() })
+    }
+
     async fn ask_node(&self, leader: u64) -> Result<u64, Refused> {
         let unreachable = Refused::NotLeader(None);
         let address = self.book.address(replica(leader).node).ok_or(unreachable)?;
         let target = Address { group: self.group, raft_id: leader };
-        let reply = self.peers.call(address, calls::READ_INDEX, target.with(&()), ASK_LIMIT).await;
+        let request =
+            self.witness(leader).await.map_or_else(|| target.with(&()), |witness| target.with(&witness));
+        let reply = self.peers.call(address, calls::READ_INDEX, request, ASK_LIMIT).await;
         let Ok(reply) = reply else { return Err(unreachable) };
         match decode::<Answered<u64>>(&reply).map(|answered| answered.reply) {
             Ok(Reply::Done(index)) => Ok(index),
@@ -217,11 +245,17 @@ impl Replica {
     }
 
     /// An index for a reader on another node; given only by the leader, so that a question is not passed on.
-    pub(crate) async fn read_index(&self) -> Result<u64, Refused> {
-        match self.not_leader() {
-            Some(refused) => Err(refused),
-            None => self.reads.index().await,
+    pub(crate) async fn read_index(&self, request: &[u8]) -> Result<u64, Refused> {
+        if let Some(refused) = self.not_leader() {
+            return Err(refused);
         }
+        if let Ok(witness) = decode::<wire::Witness>(request)
+            && let Ok(Some(index)) =
+                self.raft.with_raft_state(move |state| View::of(state).index_for(witness)).await
+        {
+            return Ok(index);
+        }
+        self.reads.index().await
     }
 
     /// Leader's message: entries, or none but what is committed.
@@ -256,8 +290,8 @@ impl Replica {
         if self.leads() {
             let metrics = self.raft.metrics();
             let metrics = metrics.borrow_watched();
-            let alone = metrics.membership_config.voter_ids().count() == 1;
-            return alone || metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() <= limit);
+            return metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() <= limit)
+                || metrics.membership_config.voter_ids().count() == 1;
         }
         let now = self.shared.env.clock.monotonic();
         let covered = lock(&self.contact).covered(self.applied());

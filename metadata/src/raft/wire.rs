@@ -55,6 +55,14 @@ pub(crate) struct VoteReply {
     last: Option<LogId>,
 }
 
+/// With a request for a read index: the vote that a follower held after its readers had arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Witness {
+    /// A Raft id.
+    pub(crate) follower: u64,
+    pub(crate) vote: Vote,
+}
+
 /// The leader tells all voters who is to take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TransferRequest {

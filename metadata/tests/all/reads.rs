@@ -115,6 +115,27 @@ async fn a_leader_that_is_cut_off_refuses_quickly_and_never_answers_from_its_old
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_learner_that_is_cut_off_with_the_old_leader_reads_nothing_stale() {
+    let cluster = Cluster::of(&[0, 0, 0, 0], |config| config.patience = Duration::from_secs(3)).await;
+    let old = cluster.leader(GROUP).await;
+    old.write("key", 1, LIMIT).await.unwrap().unwrap();
+    let (learner, mut others) = (&cluster.members[3], cluster.others(old.number));
+    others.retain(|other| other.number != learner.number);
+    assert_eq!(learner.read("key", LIMIT).await.unwrap().unwrap().value, 1);
+    for other in &others {
+        cluster.wires.cut(old.number, other.number);
+        cluster.wires.cut(learner.number, other.number);
+    }
+    until("a new value is written", async || {
+        others[0].write("key", 2, LIMIT).await.is_ok_and(|outcome| outcome.is_ok()).then_some(())
+    })
+    .await;
+    let stale = learner.read("key", LIMIT).await;
+    assert!(stale.is_err(), "{stale:?}");
+    cluster.shut_down().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_does_not_reach_the_leader_reads_through_another() {
     let cluster = Cluster::of(&[0, 0, 0], usual).await;
     let leader = cluster.leader(GROUP).await.number;

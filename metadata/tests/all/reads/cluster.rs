@@ -188,6 +188,7 @@ impl Cluster {
             map.groups.insert(GroupId::SYSTEM, Group { voters: voters.clone(), learners: vec![] });
         })
         .await;
+        self.update_map(|map| map.feature_level = ashlar_types::FEATURE_LEVEL).await;
         self.update_map(|map| {
             map.groups.insert(GROUP, Group { voters: own.clone(), learners: learners.to_vec() });
         })
