@@ -1,7 +1,8 @@
 //! The commit thread: one batch at a time, one write and one flush for all that waits.
 //!
 //! Owns the tail of the log. The flush in flight is the batching window: whatever arrives meanwhile is the next batch.
-//! Steps: take the queue -> look the shards up -> plan -> flush the extents named -> write -> flush -> apply to the tables -> answer
+//! Steps: take the queue -> write shards of one piece -> look the shards up -> plan -> flush the extents named
+//! -> write -> flush -> apply to the tables -> answer
 //! Invariants:
 //!  - nothing is answered before both flushes returned;
 //!  - a large shard's data is durable before its record is written;
@@ -11,10 +12,12 @@ use crate::{
     checkpoint,
     drive::{Drive, Purpose},
     error::{FileOperation, StoreError},
+    extents,
     format::{
         BLOCK, BatchHeader, Entry, Epoch, Extent, LogPosition, RecordHeader, SegmentId, SegmentKind,
         records_crc,
     },
+    handles::Handle,
     planted::{Plant, planted},
     queue::{Answer, Job, NewShard, Work},
     reclaim::{self, Reclaimed},
@@ -141,6 +144,7 @@ impl Committer {
         let drive = Arc::clone(&self.drive);
         drive.check()?;
         flush_early(&drive, works)?;
+        let _writers = write_pieces(&drive, works, refused)?;
         // Only this thread changes entries, so these hold until the batch is applied.
         let stored = look_up(&drive, works)?;
         let mut plan = plan(&stored, works, refused, self.tail.epoch);
@@ -384,6 +388,34 @@ fn flush_early(drive: &Drive, works: &[Work]) -> Result<(), StoreError> {
         }
     }
     Ok(())
+}
+
+/// Writes the shards of one piece, adjacent ones together. A write that lacks space or descriptors refuses only its own shards.
+fn write_pieces(
+    drive: &Drive,
+    works: &[Work],
+    refused: &mut [Option<StoreError>],
+) -> Result<Vec<Handle>, StoreError> {
+    let mut pieces = Vec::new();
+    for (index, work) in works.iter().enumerate() {
+        if let Work::Put(NewShard { extents, piece, .. }) = work
+            && let ([extent], false) = (&extents[..], piece.is_empty())
+        {
+            let len: usize = piece.iter().map(bytes::Bytes::len).sum();
+            assert_eq!(crate::width::file(len), extent.len, "a piece fills its extent");
+            pieces.push((extent, &piece[..], index));
+        }
+    }
+    pieces.sort_by_key(|(extent, ..)| (extent.segment, extent.offset));
+    let mut writers = Vec::new();
+    for run in pieces.chunk_by(|(extent, ..), (next, ..)| extents::is_before(extent, next)) {
+        match extents::write_adjacent(drive, run[0].0, run.iter().map(|(_, parts, _)| *parts)) {
+            Ok(writer) => writers.push(writer),
+            Err(error) => run.iter().for_each(|(.., index)| refused[*index] = Some(error.clone())),
+        }
+        drive.check()?;
+    }
+    Ok(writers)
 }
 
 /// Data first: the extents that the batch's records name.

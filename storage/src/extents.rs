@@ -1,12 +1,13 @@
 //! Room for the data of large shards: extents of the open extent segment, front to back.
 //!
-//! Owns the allocation and the writing of one piece. A piece that never gets a record is dead space until its segment
+//! Owns the allocation and the writing of pieces. A piece that never gets a record is dead space until its segment
 //! is emptied.
 
 use crate::{
     drive::{Drive, Purpose},
     error::{FileOperation, StoreError},
     format::{BLOCK, Extent, SegmentKind},
+    handles::Handle,
     queue::Claim,
     segment_file::SegmentFile,
     sync::Arc,
@@ -16,7 +17,7 @@ use crate::{
 use ashlar_runtime::buf::ALIGN;
 use ashlar_types::ShardId;
 use bytes::Bytes;
-use std::collections::VecDeque;
+use std::{collections::VecDeque, io};
 
 /// The room that a piece is written to.
 #[derive(Debug)]
@@ -47,24 +48,56 @@ pub(crate) fn write_piece(
     let (file, left) = split(&mut claim, len);
     let offset = claim.extent.offset;
     let failed = |operation, error| drive.write_error(operation, Some(shard), error);
-    let writer =
-        &claim.writer.insert(file.direct().map_err(|error| failed(FileOperation::Open, error))?).file;
-    let written = if parts.iter().all(is_aligned) {
-        let parts: Vec<&[u8]> = parts.iter().map(|part| &part[..]).collect();
-        writer.write_parts_at(&parts, offset)
-    } else {
-        let mut blocks = drive.buffers.take(width::memory(len).next_multiple_of(ALIGN));
-        let mut at = 0;
-        for part in parts {
-            blocks[at..at + part.len()].copy_from_slice(part);
-            at += part.len();
-        }
-        // The buffer may hold bytes of another shard.
-        blocks[at..].fill(0);
-        writer.write_all_at(&blocks, offset)
-    };
-    written.map_err(|error| failed(FileOperation::Write, error))?;
+    let writer = claim.writer.insert(file.direct().map_err(|error| failed(FileOperation::Open, error))?);
+    write_blocks(writer, &in_blocks(drive, parts), offset)
+        .map_err(|error| failed(FileOperation::Write, error))?;
     Ok((claim, left))
+}
+
+/// Room for a piece, if the open segment has it. Does not block.
+pub(crate) fn claim(drive: &Arc<Drive>, len: u64) -> Option<Claim> {
+    let extent = drive.change_tables(|tables| reserve(tables, len, 0, drive.segment_bytes))?;
+    Some(Claim { drive: Arc::clone(drive), extent: Extent { len, ..extent }, writer: None })
+}
+
+/// Whether `next` begins with the first block after `extent`.
+pub(crate) fn is_before(extent: &Extent, next: &Extent) -> bool {
+    extent.segment == next.segment && extent.offset + extent.len.next_multiple_of(BLOCK) == next.offset
+}
+
+/// Writes pieces that follow each other from `start` on, with one call. The handle must be kept until the flush. Blocks.
+pub(crate) fn write_adjacent<'a>(
+    drive: &Drive,
+    start: &Extent,
+    pieces: impl Iterator<Item = &'a [Bytes]>,
+) -> Result<Handle, StoreError> {
+    let (file, _) =
+        drive.read_tables(|tables| tables.file(start.segment)).expect("a claim keeps its segment");
+    let failed = |operation, error| drive.write_error(operation, None, error);
+    let writer = file.direct().map_err(|error| failed(FileOperation::Open, error))?;
+    let blocks: Vec<Bytes> = pieces.flat_map(|parts| in_blocks(drive, parts)).collect();
+    write_blocks(&writer, &blocks, start.offset).map_err(|error| failed(FileOperation::Write, error))?;
+    Ok(writer)
+}
+
+fn write_blocks(writer: &Handle, blocks: &[Bytes], offset: u64) -> io::Result<()> {
+    writer.file.write_parts_at(&blocks.iter().map(|part| &part[..]).collect::<Vec<_>>(), offset)
+}
+
+/// The same bytes as whole, aligned blocks; a padded copy if they are not.
+fn in_blocks(drive: &Drive, parts: &[Bytes]) -> Vec<Bytes> {
+    if parts.iter().all(is_aligned) {
+        return parts.to_vec();
+    }
+    let mut blocks = drive.buffers.take(parts.iter().map(Bytes::len).sum::<usize>().next_multiple_of(ALIGN));
+    let mut at = 0;
+    for part in parts {
+        blocks[at..at + part.len()].copy_from_slice(part);
+        at += part.len();
+    }
+    // The buffer may hold bytes of another shard.
+    blocks[at..].fill(0);
+    vec![Bytes::from_owner(blocks)]
 }
 
 /// Shortens a claim to `len`. Returns the file of its segment, and a claim on the remaining blocks.

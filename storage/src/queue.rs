@@ -23,10 +23,19 @@ pub(crate) struct NewShard {
     pub(crate) body: Vec<u8>,
     /// Of a small shard.
     pub(crate) payload: Vec<Bytes>,
-    /// Of a large shard, written already.
+    /// Of a large shard.
     pub(crate) extents: Box<[Extent]>,
+    /// The bytes of its only extent, if the commit thread has to write them. Otherwise all extents are written already.
+    pub(crate) piece: Vec<Bytes>,
     /// Keep the extents' segments from being used again until the record is in the index.
     pub(crate) claims: Vec<Claim>,
+}
+
+impl NewShard {
+    /// Bytes that the commit thread writes for it.
+    pub(crate) fn len(&self) -> u64 {
+        self.header.stored_len() + if self.piece.is_empty() { 0 } else { self.header.payload_len }
+    }
 }
 
 /// Holds a segment still while a piece of a shard in it has no record.
@@ -96,10 +105,10 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// Bytes it adds to the log at most.
+    /// Bytes that are written for it at most.
     fn len(&self) -> u64 {
         match &self.work {
-            Work::Put(new) | Work::Move { new, .. } => new.header.stored_len(),
+            Work::Put(new) | Work::Move { new, .. } => new.len(),
             Work::Delete(shards) => (shards.len() * RecordHeader::LEN) as u64,
             Work::DeleteCopies(copies) => (copies.len() * RecordHeader::LEN) as u64,
             Work::Flush(_) => 0,
@@ -205,5 +214,12 @@ pub(crate) fn new_shard(
         epoch: Epoch(0),
     };
     let extents = body.extents.clone().into_boxed_slice();
-    Ok(NewShard { header, body: encoded, payload: Vec::new(), extents, claims: Vec::new() })
+    Ok(NewShard {
+        header,
+        body: encoded,
+        payload: Vec::new(),
+        extents,
+        piece: Vec::new(),
+        claims: Vec::new(),
+    })
 }

@@ -2,8 +2,8 @@
 //!
 //! Lifecycle: Open -append-> Open -commit-> durable; a dropped, cancelled or failed writer leaves nothing but dead space.
 //! A small shard is gathered and travels in the log. A large one is written to extents while it arrives, one piece at a
-//! time, and gets its record at the commit; so does a small one whose sender made it rest. Nothing is visible
-//! before.
+//! time, and gets its record at the commit; so does a small one whose sender made it rest. A shard of only one piece is
+//! written by the commit thread, together with others. Nothing is visible before the commit.
 
 use crate::{
     drive::Purpose,
@@ -87,7 +87,7 @@ impl ShardWriter {
     async fn append_begun(&mut self, unit: ShardUnit) -> Result<(), StoreError> {
         self.gather(unit)?;
         let piece_max = self.store.drive.piece_max();
-        while self.payload_len > self.store.drive.small_max() && self.gathered_len >= piece_max {
+        while self.payload_len > piece_max && self.gathered_len >= piece_max {
             self.write_piece(piece_max).await?;
         }
         Ok(())
@@ -120,12 +120,17 @@ impl ShardWriter {
         self.begin()?;
         let rested = !self.claims.is_empty() || self.writing.is_some();
         let large = rested || self.payload_len > self.store.drive.small_max();
-        if large {
+        let is_one_piece = large && !rested && self.payload_len <= self.store.drive.piece_max();
+        let mut piece = Vec::new();
+        if is_one_piece && let Some(claim) = extents::claim(&self.store.drive, self.payload_len) {
+            self.keep(claim);
+            piece.extend(self.gathered.drain(..));
+        } else if large {
             self.write_gathered(self.gathered_len).await?;
         }
         self.reserved = None;
-        let new = self.describe(large)?;
-        let memory = self.store.memory.reserve(new.header.stored_len()).await;
+        let new = NewShard { piece, ..self.describe(large)? };
+        let memory = self.store.memory.reserve(new.len()).await;
         let memory = memory.map_err(|_| StoreError::TooLarge)?;
         let outcome = self.store.queue.push(Work::Put(new), Some(memory))?;
         outcome.await.unwrap_or(Err(StoreError::Closed))?;
@@ -213,17 +218,21 @@ impl ShardWriter {
         let Some(writing) = self.writing.take() else { return Ok(()) };
         let (claim, reserved) = writing.await.unwrap_or(Err(StoreError::Closed))?;
         self.reserved = reserved;
-        if claim.extent.offset == BLOCK {
-            // The first piece of a segment: now is the time to make the next.
-            self.store.housekeeper.notice();
-        }
         let before = self.store.drive.unflushed_bytes.fetch_add(claim.extent.len, Ordering::Relaxed);
         if before < EARLY_FLUSH_BYTES && before + claim.extent.len >= EARLY_FLUSH_BYTES {
             // An error fails the drive, and so the commit.
             drop(self.store.queue.push(Work::Flush(claim.extent.segment), None));
         }
-        self.claims.push(claim);
+        self.keep(claim);
         Ok(())
+    }
+
+    fn keep(&mut self, claim: Claim) {
+        if claim.extent.offset == BLOCK {
+            // The first piece of a segment: now is the time to make the next.
+            self.store.housekeeper.notice();
+        }
+        self.claims.push(claim);
     }
 
     fn describe(&mut self, large: bool) -> Result<NewShard, StoreError> {

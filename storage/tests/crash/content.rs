@@ -56,7 +56,7 @@ impl Round {
 
     fn unit_lens(self) -> Vec<u64> {
         let mut dice = Dice::new(self.0);
-        match self.class() {
+        let mut lens: Vec<u64> = match self.class() {
             Class::NoUnits => Vec::new(),
             Class::EmptyUnit => vec![0],
             Class::Tiny => vec![1 + dice.below(40)],
@@ -66,7 +66,10 @@ impl Round {
             Class::OverLimit => vec![4096, 4097],
             Class::Large => (0..2 + dice.below(3)).map(|_| 5000 + dice.below(9000)).collect(),
             Class::Huge => (0..5).map(|_| 14_000 + dice.below(1500)).collect(),
-        }
+        };
+        // A short last row leaves some slots with an empty unit.
+        lens.extend((!lens.is_empty() && dice.below(3) == 0).then_some(0));
+        lens
     }
 
     /// A writer reserves room for what is announced: nothing, a little less than a huge shard, or more than any shard.
@@ -226,7 +229,9 @@ mod tests {
     fn rounds_cover_what_the_lanes_distinguish() {
         let len = |class| units(Round::new(3, class)).iter().map(|unit| unit.bytes.len()).sum::<usize>();
         assert_eq!((len(Class::NoUnits), len(Class::Limit), len(Class::OverLimit)), (0, 8192, 8193));
-        assert!(len(Class::Huge) > 65_536 && units(Round::new(3, Class::Huge)).len() == 5);
+        let huge_units = |sequence| units(Round::new(sequence, Class::Huge)).len();
+        assert!(len(Class::Huge) > 65_536 && (0..20).any(|sequence| huge_units(sequence) == 5));
+        assert!((0..20).any(|sequence| huge_units(sequence) == 6), "some end with an empty unit");
         assert_eq!(number_of(shard_id(200)), Some(200));
     }
 }
