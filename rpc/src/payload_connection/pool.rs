@@ -25,7 +25,9 @@ use std::{
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Status, body::Body};
 
-/// The time between two new connections to a peer, which bounds the cost of handshakes when many calls are cancelled.
+/// Handshakes with one peer at a time. Under load each takes long, and calls use HTTP/2 meanwhile.
+const OPENING_MAX: usize = 4;
+/// The time after a handshake before the next one begins, which bounds their cost when many calls are cancelled.
 const OPEN_PAUSE: Duration = Duration::from_millis(20);
 /// The time before another attempt after the peer was full or unreachable.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
@@ -45,8 +47,9 @@ pub(crate) struct Pool {
 struct Peer {
     /// Idle connections, each with the start of its last call. The server's idle time cannot have begun earlier.
     idle: Vec<(Duration, Arc<Socket>)>,
-    /// The earliest time for another connection. Only one is opened at a time.
+    /// The earliest time for another connection.
     next_open: Duration,
+    opening: usize,
     /// Connections whose call began before this time do not return.
     forgotten: Duration,
 }
@@ -81,7 +84,7 @@ impl Pool {
         let now = self.now();
         lock(&self.peers).retain(|_, peer| {
             peer.idle.retain(|(used, _)| now < *used + IDLE_MAX);
-            !peer.idle.is_empty() || now < peer.next_open.max(peer.forgotten + IDLE_MAX)
+            !peer.idle.is_empty() || peer.opening > 0 || now < peer.next_open.max(peer.forgotten + IDLE_MAX)
         });
     }
 
@@ -124,7 +127,9 @@ impl Pool {
         }
         self.metrics.fallbacks.increment(1);
         let place = Arc::clone(&self.capacity.places).try_acquire_owned().ok()?;
-        self.with_peer(&address, |peer| (peer.next_open <= now).then(|| peer.next_open = Duration::MAX))?;
+        self.with_peer(&address, |peer| {
+            (peer.next_open <= now && peer.opening < OPENING_MAX).then(|| peer.opening += 1)
+        })?;
         let opening = open(pool, self.connector.clone(), address, place);
         self.tasks.push(self.connector.env.tasks.spawn("rpc-payload-open", opening));
         None
@@ -146,7 +151,8 @@ async fn open(pool: Weak<Pool>, connector: Connector, address: Arc<str>, place: 
     let Some(pool) = pool.upgrade() else { return };
     let now = pool.now();
     pool.with_peer(&address, |peer| {
-        peer.next_open = now + if socket.is_some() { OPEN_PAUSE } else { REFUSED_PAUSE };
+        peer.opening -= 1;
+        peer.next_open = peer.next_open.max(now + if socket.is_some() { OPEN_PAUSE } else { REFUSED_PAUSE });
         peer.idle.extend(socket.map(|socket| (now, socket)));
     });
 }
