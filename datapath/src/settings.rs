@@ -71,7 +71,7 @@ pub struct Settings {
     /// Units that may wait for each drive. Default 2: one on the wire, one ready.
     pub queue_units: usize,
     /// First rows of a chunk kept until the next is sent, so that a drive that fails early is replaced and not
-    /// missing. Default 2: small objects are then always written in full while drives are left.
+    /// missing. Default 2, and all rows of a short blob: small objects are then always written in full while drives are left.
     pub replay_rows: usize,
     /// Rows read ahead of the client. Default 2.
     pub read_ahead_rows: usize,

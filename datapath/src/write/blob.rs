@@ -27,7 +27,9 @@ use ashlar_types::{
 };
 use std::sync::Arc;
 
-/// A longer unit is not worth copying to save a stream.
+/// Rows of a short blob, which are sent together at its end. A stream to another node would gather as many.
+const SHORT_ROWS_MAX: u64 = 4;
+/// A longer unit is not worth copying or keeping to save a stream.
 const SHORT_UNIT_MAX: usize = 64 << 10;
 
 /// What the shards of one chunk have in common.
@@ -38,6 +40,7 @@ pub(crate) struct ChunkContext {
     chunk_len: u64,
     /// Its shards are written by [`ShardIo::put_short`](crate::ShardIo::put_short).
     pub(crate) is_short: bool,
+    pub(crate) replay_rows: usize,
     pub(crate) target: Target,
 }
 
@@ -68,8 +71,10 @@ pub(crate) struct BlobWriter {
     expected_len: Option<u64>,
     len: u64,
     chunks: Vec<Chunk>,
-    /// The only row of a short blob, not sent yet.
-    held: Option<Vec<Unit>>,
+    /// The rows of a short blob with their lengths, not sent yet.
+    held: Vec<(Vec<Unit>, u64)>,
+    /// The rows that a chunk keeps for a drive that replaces another.
+    replay_rows: usize,
     open: Option<FanOut>,
     late: Vec<LateSlot>,
     /// Drives of finished chunks that may hold a shard.
@@ -95,7 +100,8 @@ impl BlobWriter {
             expected_len,
             len: 0,
             chunks: Vec::new(),
-            held: None,
+            held: Vec::new(),
+            replay_rows: core.settings.replay_rows,
             open: None,
             late: Vec::new(),
             touched: Vec::new(),
@@ -113,12 +119,26 @@ impl BlobWriter {
 
     /// Sends the next row, of `len` object bytes.
     pub(crate) async fn append(&mut self, units: Vec<Unit>, len: u64) -> Result<(), ObjectError> {
-        let is_only_row = self.expected_len == Some(len) && len < self.coding.profile.chunk_size();
-        if is_only_row && units[0].bytes.len() <= SHORT_UNIT_MAX && self.core.shards.has_short_puts() {
-            self.held = Some(units);
+        let profile = &self.coding.profile;
+        let is_short = |len| len <= SHORT_ROWS_MAX * profile.row_len() && len < profile.chunk_size();
+        let begins_short = self.len == 0
+            && self.expected_len.is_some_and(is_short)
+            && units[0].bytes.len() <= SHORT_UNIT_MAX
+            && self.core.shards.has_short_puts();
+        if begins_short || !self.held.is_empty() {
+            self.held.push((units, len));
             return Ok(());
         }
         self.send(units, len, false).await
+    }
+
+    async fn send_all(&mut self, rows: Vec<(Vec<Unit>, u64)>, is_short: bool) -> Result<(), ObjectError> {
+        // They are in memory already.
+        self.replay_rows = self.replay_rows.max(rows.len());
+        for (units, len) in rows {
+            self.send(units, len, is_short).await?;
+        }
+        Ok(())
     }
 
     async fn send(&mut self, units: Vec<Unit>, len: u64, is_short: bool) -> Result<(), ObjectError> {
@@ -137,9 +157,8 @@ impl BlobWriter {
 
     /// Nothing more may come for a while: no row of this blob stays in memory for longer than its drives need.
     pub(crate) async fn rest(&mut self) -> Result<(), ObjectError> {
-        if let (Some(units), Some(len)) = (self.held.take(), self.expected_len) {
-            self.send(units, len, false).await?;
-        }
+        let held = std::mem::take(&mut self.held);
+        self.send_all(held, false).await?;
         match &mut self.open {
             Some(fan_out) => fan_out.rest(&mut self.refused).await,
             None => Ok(()),
@@ -155,14 +174,16 @@ impl BlobWriter {
             chunk: ChunkId { blob: self.id, index },
             chunk_len: self.expected_len.map_or(0, |len| chunk_size.min(len - self.len)),
             is_short,
+            replay_rows: self.replay_rows,
             target: self.target.clone(),
         })
     }
 
     /// Waits until the last chunk is durable on at least a quorum of drives.
     pub(crate) async fn finish(&mut self) -> Result<(), ObjectError> {
-        if let (Some(units), Some(len)) = (self.held.take(), self.expected_len) {
-            self.send(units.clone(), len, true).await?;
+        let held = std::mem::take(&mut self.held);
+        if !held.is_empty() {
+            self.send_all(held.clone(), true).await?;
             self.finish_chunk().await?;
             if self.open.is_none() {
                 return Ok(());
@@ -170,7 +191,7 @@ impl BlobWriter {
             // Streams handle every reason for a refusal. The first attempt is abandoned, and its deletes must not hit
             // the second, which therefore gets a new id.
             *self = Self::new(&self.core, self.target.clone(), self.coding.clone(), self.expected_len);
-            self.send(units, len, false).await?;
+            self.send_all(held, false).await?;
         }
         self.finish_chunk().await
     }

@@ -52,6 +52,7 @@ pub(crate) struct FanOut {
     profile_id: ProfileId,
     has_client: bool,
     is_short: bool,
+    replay_rows: usize,
     placement: Placement,
     slots: Vec<Slot>,
     quorum: usize,
@@ -137,6 +138,7 @@ impl FanOut {
             profile_id: context.profile_id,
             has_client: context.target.writer == Writer::Client,
             is_short: context.is_short,
+            replay_rows: context.replay_rows,
             placement,
             slots,
             quorum: if planted(Plant::AckAtK) {
@@ -216,7 +218,7 @@ impl FanOut {
     fn started(&mut self, slot: usize, drive: DriveId, sink: Box<dyn ShardSink>) {
         let settings = &self.core.settings;
         // The units of a replay are there at once, so the queue takes them all.
-        let queue = settings.queue_units.max(settings.replay_rows);
+        let queue = settings.queue_units.max(self.replay_rows);
         let index = self.slots[slot].index;
         self.touched.push((drive, ShardId { chunk: self.chunk(), slot: index }));
         let copies = self.core.writing.was_slow(drive).then(|| settings.memory.gathering.clone());
@@ -227,7 +229,7 @@ impl FanOut {
     /// failed or were left behind. An error ends the chunk: too few are left.
     pub(crate) async fn send(&mut self, units: Vec<Unit>, refused: &mut Refused) -> Result<(), ObjectError> {
         match &mut self.kept {
-            Some(rows) if rows.len() < self.core.settings.replay_rows => rows.push(units.clone()),
+            Some(rows) if rows.len() < self.replay_rows => rows.push(units.clone()),
             Some(_) => self.let_go(refused).await?,
             None => {}
         }

@@ -247,7 +247,7 @@ impl ShardIo for Drives {
     }
 
     async fn put_short(&self, drive: DriveId, meta: ShardMeta) -> Result<Box<dyn ShardSink>, ShardError> {
-        Ok(Box::new(ShortSink { drives: self.clone(), drive, meta, unit: None }))
+        Ok(Box::new(ShortSink { drives: self.clone(), drive, meta, units: Vec::new() }))
     }
 
     fn report_slow(&self, slow: BTreeSet<DriveId>) {
@@ -321,23 +321,25 @@ struct ShortSink {
     drives: Drives,
     drive: DriveId,
     meta: ShardMeta,
-    unit: Option<Unit>,
+    units: Vec<Unit>,
 }
 
 #[async_trait]
 impl ShardSink for ShortSink {
     async fn append(&mut self, unit: Unit) -> Result<(), ShardError> {
-        assert!(self.unit.replace(unit).is_none());
+        self.units.push(unit);
         Ok(())
     }
 
     async fn rest(&mut self) -> Result<(), ShardError> {
-        panic!("a short put would keep its unit")
+        panic!("a short put would keep its units")
     }
 
     async fn commit(self: Box<Self>) -> Result<(), ShardError> {
         let mut sink = self.drives.put(self.drive, self.meta).await?;
-        sink.append(self.unit.unwrap()).await?;
+        for unit in self.units {
+            sink.append(unit).await?;
+        }
         sink.commit().await
     }
 }

@@ -1,10 +1,12 @@
-//! Objects of one row, whose drives can refuse their shards only at the commit.
+//! Objects of up to four rows, whose drives can refuse their shards only at the commit.
 
 use crate::{
     cluster::Faults,
     world::{Choice, World, ms, while_time_passes},
 };
 use ashlar_types::{DriveId, FailureDomain, Profile};
+
+const LENGTHS: [usize; 3] = [100_000, (256 << 10) + 1, 1 << 20];
 
 fn world(drives: u32) -> World {
     let profile = Profile::new(4, 2, FailureDomain::Drive).unwrap();
@@ -15,11 +17,13 @@ fn world(drives: u32) -> World {
 
 #[tokio::test]
 async fn each_drive_is_asked_once() {
-    let world = world(6);
-    let bytes = world.bytes(100_000);
-    world.put("k", &bytes).await.unwrap();
-    assert_eq!((world.drives.opens(), world.drives.shards().len()), (6, 6));
-    assert_eq!(world.read("k").await.unwrap(), bytes);
+    for len in LENGTHS {
+        let world = world(6);
+        let bytes = world.bytes(len);
+        world.put("k", &bytes).await.unwrap();
+        assert_eq!((world.drives.opens(), world.drives.shards().len()), (6, 6));
+        assert_eq!(world.read("k").await.unwrap(), bytes);
+    }
 }
 
 #[tokio::test]
@@ -29,10 +33,10 @@ async fn a_refusal_costs_no_shard_and_leaves_no_orphan() {
         |faults| faults.fails_commit = true,
         |faults| faults.stale_interval = true,
     ];
-    for refuse in refusals {
+    for (refuse, len) in refusals.into_iter().flat_map(|refuse| LENGTHS.map(|len| (refuse, len))) {
         let world = world(7);
         world.drives.fault(DriveId(2), refuse);
-        let bytes = world.bytes(100_000);
+        let bytes = world.bytes(len);
         for number in 0..5 {
             let key = format!("k{number}");
             while_time_passes(&world, ms(10), Box::pin(world.put(&key, &bytes))).await.unwrap();

@@ -18,7 +18,7 @@ use ashlar_proto::{
     shard::{self as wire, shard_service_client::ShardServiceClient},
 };
 use ashlar_rpc::{
-    Class, InFlight, MAX_MESSAGE_BYTES, PeerService, Peers, SendWindow, Target,
+    Class, InFlight, MAX_MESSAGE_BYTES, PayloadConnection, PeerService, Peers, SendWindow, Target,
     payload::{self, Messages, Parts},
     request as request_within,
 };
@@ -100,22 +100,23 @@ impl ShardClient {
         Ok((node, Target::node(node, &entry.rpc)))
     }
 
+    fn payload_connection(
+        &self,
+        take: impl FnOnce() -> Option<PayloadConnection>,
+    ) -> Option<PayloadConnection> {
+        let is_allowed = self.map.borrow().has(Feature::PayloadConnections);
+        is_allowed.then(take).flatten()
+    }
+
     /// A call with payload, until its answer begins.
     async fn exchange<M: prost::Message + Default>(
         &self,
         node: NodeId,
         service: PeerService,
+        connection: Option<PayloadConnection>,
         path: &'static str,
         messages: impl Stream<Item = Result<Parts, Status>> + Unpin + Send + 'static,
     ) -> Result<Messages<M>, ShardError> {
-        let is_allowed = self.map.borrow().has(Feature::PayloadConnections);
-        let take = if path == endpoint::PUT {
-            PeerService::write_connection
-        } else {
-            PeerService::payload_connection
-        };
-        let connection = is_allowed.then(|| take(&service)).flatten();
-
         let call = async {
             payload::exchange(service, connection, path, CALL_TIMEOUT, messages)
                 .await
@@ -214,8 +215,8 @@ impl ShardIo for ShardClient {
                 Ok(Box::new(LocalSink(store.put(meta).await.map_err(shard_error)?)))
             }
             DriveRoute::Remote(node, service) => {
-                let opened = RemoteSink::open(self, node, service, drive, &meta).await;
-                Ok(Box::new(opened.map_err(|error| busy_or_full(&self.health, drive, error))?))
+                let connection = self.payload_connection(|| service.write_connection());
+                Ok(Box::new(RemoteSink::open(self, node, service, connection, drive, &meta).await?))
             }
         }
     }
@@ -227,7 +228,7 @@ impl ShardIo for ShardClient {
     async fn put_short(&self, drive: DriveId, meta: ShardMeta) -> Result<Box<dyn ShardSink>, ShardError> {
         match self.drives.get(drive) {
             Err(ShardError::NotMine) => {
-                Ok(Box::new(ShortSink { client: self.clone(), drive, meta, unit: None }))
+                Ok(Box::new(ShortSink { client: self.clone(), drive, meta, units: Vec::new() }))
             }
             Ok(_) | Err(_) => self.put(drive, meta).await,
         }
@@ -247,7 +248,8 @@ impl ShardIo for ShardClient {
             DriveRoute::Local(store) => Ok(Box::new(DriveReader::open(store, shard, units, None).await?)),
             DriveRoute::Remote(node, service) => {
                 let request = stream::iter([Ok(Parts::whole(&get_request(drive, shard, units)))]);
-                let stream = self.exchange(node, service, endpoint::GET, request).await?;
+                let connection = self.payload_connection(|| service.payload_connection());
+                let stream = self.exchange(node, service, connection, endpoint::GET, request).await?;
                 Ok(Box::new(RemoteSource { stream, env: self.env.clone() }))
             }
         }
@@ -394,21 +396,24 @@ impl RemoteSink {
         client: &ShardClient,
         node: NodeId,
         service: PeerService,
+        connection: Option<PayloadConnection>,
         drive: DriveId,
         meta: &ShardMeta,
     ) -> Result<Self, ShardError> {
         let (frames, stream) = mpsc::channel(PUT_QUEUE_UNITS);
         let (done, result) = oneshot::channel();
-        let open = wire::Open { drive: drive.0, meta: convert::encode(meta) };
+        let open = wire::Open { drive: drive.0, meta: convert::encode(meta), whole_units: 0 };
         frames.send(PutFrame::Open(open)).await.map_err(|_| ShardError::Unreachable)?;
         let frames_sent = ReceiverStream::new(stream).map(|frame| Ok(convert::put_parts(frame)));
+        let refused = |error| busy_or_full(&client.health, drive, error);
         let mut replies: Messages<wire::PutReply> =
-            client.exchange(node, service, endpoint::PUT, frames_sent).await?;
+            client.exchange(node, service, connection, endpoint::PUT, frames_sent).await.map_err(refused)?;
         let window_bytes = match client.env.clock.timeout(WRITE_TIMEOUT, replies.next()).await {
             Ok(Some(Ok(reply))) if reply.stage() == wire::PutStage::Opened => Ok(reply.window_bytes),
             Ok(Some(Err(status))) => client.remember(node, Err(convert::error_from_wire(&status))),
             Ok(Some(Ok(_)) | None) | Err(_) => Err(ShardError::Unreachable),
-        }?;
+        }
+        .map_err(refused)?;
         let window = (window_bytes > 0).then(|| client.peers.send_window(drive));
         if let Some(window) = &window {
             window.resize(window_bytes);

@@ -2,7 +2,7 @@
 //!
 //! A put reads the next unit only after the drive's queue has taken the previous one, and confirms what it
 //! has read, so that the caller stays within a send window. A get reads as its connection asks. A stalled caller of
-//! either holds no memory that others wait for.
+//! either holds no memory that others wait for. A short shard arrives whole, and is refused if there is no memory for it.
 
 use crate::shards::{
     drives::{Drives, shard_error},
@@ -10,7 +10,7 @@ use crate::shards::{
     shares::{DriveShare, Memory, OpenPut, SharedBudget, Transit, in_transit_bytes},
     wire as convert,
 };
-use ashlar_datapath::{ShardError, ShardSource, Unit};
+use ashlar_datapath::{ShardError, ShardSource, Unit, counted};
 use ashlar_placement::ClusterMap;
 use ashlar_proto::shard::{
     self as wire, put_frame::Frame, shard_service_server::ShardService as ShardServiceTrait,
@@ -86,6 +86,12 @@ fn refuse(error: ShardError) -> Status {
     convert::error_to_wire(&error)
 }
 
+/// Counts a unit that has arrived already, and therefore cannot wait for memory, until its drive has written it.
+fn admit(share: &DriveShare, Unit { bytes, sum }: Unit) -> Option<ShardUnit> {
+    let memory = share.try_reserve(bytes.len() as u64)?;
+    Some(ShardUnit { bytes: counted(bytes, memory), sum })
+}
+
 type PutReplies = mpsc::Sender<Result<wire::PutReply, Status>>;
 
 /// A shard that arrives from another node.
@@ -135,8 +141,6 @@ impl Put {
         mut frames: impl Stream<Item = Result<wire::PutFrame, Status>> + Unpin + Send,
         replies: &PutReplies,
     ) -> Result<(), Status> {
-        // A caller that is gone is noticed by `run`.
-        let _ = replies.send(Ok(self.reply(wire::PutStage::Opened))).await;
         loop {
             let wire::PutFrame { frame, confirm } = self.next_frame(&mut frames).await?.unwrap_or_default();
             let Unit { bytes, sum } = match frame {
@@ -152,6 +156,7 @@ impl Put {
             let memory = self.memory(bytes.len() as u64).await?;
             self.taken_units = self.taken_units.saturating_add(1);
             if confirm {
+                // A caller that is gone is noticed by `run`.
                 let _ = replies.send(Ok(self.reply(wire::PutStage::Taken))).await;
             }
             self.writer.append(ShardUnit { bytes, sum }).await.map_err(|error| refuse(shard_error(error)))?;
@@ -222,6 +227,13 @@ impl Payloads {
         let Some(Frame::Open(open)) = frames.next().await.transpose()?.and_then(|first| first.frame) else {
             return Err(Status::invalid_argument("a put begins with Open"));
         };
+        let (replies, stream) = mpsc::channel(2);
+        let reply = |reply| replies.try_send(Ok(reply)).expect("a new channel has room");
+        if open.whole_units > 0 {
+            self.write_burst(&open, frames).await?;
+            reply(wire::PutReply { stage: wire::PutStage::Committed.into(), ..wire::PutReply::default() });
+            return Ok(ReceiverStream::new(stream));
+        }
         let (env, drive) = (&self.service.env, DriveId(open.drive));
         let put = Put {
             env: env.clone(),
@@ -231,22 +243,50 @@ impl Payloads {
             open: self.transit.open(caller, drive),
             taken_units: 0,
         };
-        let (replies, stream) = mpsc::channel(2);
+        // It leaves together with the head of the response.
+        reply(put.reply(wire::PutStage::Opened));
         // Ends with its call.
         env.tasks.spawn("shard-put", put.run(frames, replies)).detach();
         Ok(ReceiverStream::new(stream))
     }
 
-    /// The unit is here already, so it cannot wait for memory: without any, the caller gets `Busy` and opens a stream.
     pub(super) async fn write_short(&self, shard: wire::ShortShard) -> Result<(), Status> {
         let (Some(open), Some(unit)) = (shard.open, shard.unit) else {
             return Err(Status::invalid_argument("expected a shard of one unit"));
         };
-        let Unit { bytes, sum } = convert::unit_from_wire(unit)?;
-        let mut writer = self.open(&open).await?;
-        let memory = self.writes.of(DriveId(open.drive)).try_reserve(bytes.len() as u64);
-        let _memory = memory.ok_or_else(|| refuse(ShardError::Busy))?;
-        writer.append(ShardUnit { bytes, sum }).await.map_err(|error| refuse(shard_error(error)))?;
+        let unit = admit(&self.writes.of(DriveId(open.drive)), convert::unit_from_wire(unit)?);
+        self.write_whole(&open, unit.map(|unit| vec![unit])).await
+    }
+
+    /// Reads the request to its end even if it is refused, so that the connection can be used again.
+    async fn write_burst(
+        &self,
+        open: &wire::Open,
+        mut frames: impl Stream<Item = Result<wire::PutFrame, Status>> + Unpin + Send,
+    ) -> Result<(), Status> {
+        let (share, mut units) = (self.writes.of(DriveId(open.drive)), Some(Vec::new()));
+        for _ in 0..open.whole_units {
+            let Some(Frame::Unit(unit)) = frames.next().await.transpose()?.and_then(|frame| frame.frame)
+            else {
+                return Err(Status::cancelled("the stream ended before its last unit"));
+            };
+            match (&mut units, admit(&share, convert::unit_from_wire(unit)?)) {
+                (Some(units), Some(unit)) => units.push(unit),
+                _ => units = None,
+            }
+        }
+        if frames.next().await.transpose()?.is_some() {
+            return Err(Status::invalid_argument("a put has more frames than it announced"));
+        }
+        self.write_whole(open, units).await
+    }
+
+    /// `None`: there was no memory for the units. The caller then gets `Busy`, and opens a stream.
+    async fn write_whole(&self, open: &wire::Open, units: Option<Vec<ShardUnit>>) -> Result<(), Status> {
+        let mut writer = self.open(open).await?;
+        for unit in units.ok_or_else(|| refuse(ShardError::Busy))? {
+            writer.append(unit).await.map_err(|error| refuse(shard_error(error)))?;
+        }
         writer.commit().await.map_err(|error| refuse(shard_error(error)))
     }
 

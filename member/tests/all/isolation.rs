@@ -15,7 +15,7 @@ use ashlar_member::shards::{
 };
 use ashlar_placement::{ClusterMap, Drive, DriveState, Labels, Node, NodeState};
 use ashlar_proto::{shard as wire, shard::PutStage};
-use ashlar_rpc::{PeerService, Peers, Routes, RpcIdentity, SEND_WINDOW_BYTES, Target, payload};
+use ashlar_rpc::{PeerService, Peers, RpcIdentity, SEND_WINDOW_BYTES, Target, payload};
 use ashlar_runtime::{
     ByteBudget, Env, SimDisk, TaskHandle,
     disk::sim::{Fault, FaultKind, FaultOn, Operation},
@@ -136,7 +136,7 @@ async fn pair_with(connections: usize, read_bytes: u64) -> Pair {
         reads: reads.clone(),
     };
     let (routes, served) =
-        (Routes::new().add(ShardEndpoint::new(service)).payload_connections(connections), env.clone());
+        (ShardEndpoint::new(service).routes().payload_connections(connections), env.clone());
     let server = env.tasks.spawn("server", async move {
         let identity = RpcIdentity::of(CLUSTER, SERVER);
         ashlar_rpc::serve(&served, listener, routes, identity, std::future::pending()).await;
@@ -385,11 +385,74 @@ async fn reads_and_writes_take_a_payload_connection_and_return_it() {
     assert!(idle().is_some());
 }
 
+async fn write_short(pair: &Pair, drive: DriveId, number: u32, units: u32) -> Result<(), ShardError> {
+    let mut sink = pair.client.put_short(drive, meta(number)).await?;
+    for index in 0..units {
+        sink.append(unit(index)).await?;
+    }
+    sink.commit().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn short_shards_are_stored_with_and_without_a_payload_connection() {
+    for connections in [0, 1] {
+        let pair = pair(connections).await;
+        for units in 1..=4 {
+            in_time(write_short(&pair, SOUND, units, units)).await.unwrap();
+            pair.read(SOUND, units, units).await;
+        }
+        assert_eq!(pair.writes.available(), pair.writes.limit());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_without_memory_becomes_a_stream_that_waits_for_it() {
+    let pair = pair(1).await;
+    let taken = pair.writes.try_reserve(pair.writes.limit()).unwrap();
+    let window = pair.client.peers.send_window(SOUND);
+    let mut writing = pin!(write_short(&pair, SOUND, 0, 4));
+    tokio::select! {
+        ended = &mut writing => panic!("there is no memory: {ended:?}"),
+        () = in_time(until(|| window.admit(u64::MAX).now_or_never().is_none())) => drop(taken),
+    }
+    in_time(writing).await.unwrap();
+    pair.read(SOUND, 0, 4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_reports_the_failure_of_its_drive() {
+    let pair = pair(1).await;
+    let on = FaultOn { operation: Operation::Write, path_contains: "extents/".into(), nth: 0 };
+    pair.sound_disk.faults().inject_lasting(Fault { on, kind: FaultKind::Eio });
+    assert_eq!(in_time(write_short(&pair, SOUND, 0, 4)).await, Err(ShardError::Failed));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_burst_gets_one_reply_and_is_stored_only_if_it_is_complete() {
+    let pair = pair(0).await;
+    let refused = [(3, Err(tonic::Code::Cancelled)), (5, Err(tonic::Code::InvalidArgument))];
+    for (sent, reply) in refused.into_iter().chain([(4, Ok(PutStage::Committed))]) {
+        let open =
+            PutFrame::Open(wire::Open { drive: SOUND.0, meta: convert::encode(&meta(0)), whole_units: 4 });
+        let units = (0..sent).map(|index| PutFrame::Unit { unit: unit(index), confirm: true });
+        let frames = stream::iter([open].into_iter().chain(units).map(convert::put_parts).map(Ok));
+        let service = pair.client.peers.bulk(Target::node(SERVER, &pair.address));
+        let stages = match payload::exchange::<wire::PutReply, _>(service, None, PUT, WATCHDOG, frames).await
+        {
+            Ok(replies) => Ok(in_time(replies.map(|reply| reply.unwrap().stage()).collect::<Vec<_>>()).await),
+            Err(status) => Err(status.code()),
+        };
+        assert_eq!(stages, reply.map(|stage| vec![stage]));
+        assert_eq!(pair.client.get(SOUND, meta(0).id, 0..1).await.is_ok(), reply.is_ok());
+    }
+    pair.read(SOUND, 0, 4).await;
+}
+
 /// Gateways of earlier releases take any other reply for a broken node.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_put_that_asks_for_no_confirmation_gets_only_its_two_replies() {
     let pair = pair(4).await;
-    let open = PutFrame::Open(wire::Open { drive: SOUND.0, meta: convert::encode(&meta(0)) });
+    let open = PutFrame::Open(wire::Open { drive: SOUND.0, meta: convert::encode(&meta(0)), whole_units: 0 });
     let units = (0..80).map(|index| PutFrame::Unit { unit: unit(index), confirm: false });
     let frames = [open].into_iter().chain(units).chain([PutFrame::Commit]).map(convert::put_parts).map(Ok);
     let service = pair.client.peers.bulk(Target::node(SERVER, &pair.address));
