@@ -16,7 +16,7 @@ macro_rules! features {
 
 features! {
     Versions Locks Multipart Appends Encryption Rewrap Quota Expiration Transitions Splits Restripe Racks Events
-    Replication Restores Archive History
+    Replication Restores Archive History FewRows
 }
 
 pub type Features = BTreeSet<Feature>;

@@ -31,6 +31,8 @@ use futures_util::future::join_all;
 use std::{sync::Arc, time::Duration};
 
 const PART_LEN_MIN: usize = 5 << 20;
+/// Shards of up to four units are sent in one burst, and written as one piece.
+const UNIT_LEN: usize = 64 << 10;
 /// Short enough to be stored with the metadata.
 const HEAD_LEN: usize = 100;
 /// Longer than a run.
@@ -106,7 +108,7 @@ impl Write {
 impl World {
     /// `None`: of a key that `truth` does not follow.
     pub(super) fn draw_write(&mut self, object: Option<u64>) -> Result<Write, Failed> {
-        use Feature::{Appends, Encryption, Locks, Multipart, Quota, Versions};
+        use Feature::{Appends, Encryption, FewRows, Locks, Multipart, Quota, Versions};
         let chances =
             [(Multipart, 35), (Appends, 30), (Locks, 20), (Encryption, 60), (Quota, 100), (Versions, 100)];
         let drawn =
@@ -126,6 +128,12 @@ impl World {
                 vec![vec![7; PART_LEN_MIN].into(), bytes]
             }
             None if self.seed.chance(20) => vec![bytes.slice(..HEAD_LEN)],
+            None if self.has(FewRows) && self.seed.chance(25) => {
+                uses.insert(FewRows);
+                // One byte in a last row leaves its other data units empty.
+                let len = (self.seed.index(16) + 1) * UNIT_LEN + [0, 1, LEN][self.seed.index(3)];
+                vec![Bytes::from(bytes.repeat(len.div_ceil(LEN))).slice(..len)]
+            }
             Some(_) | None => vec![bytes],
         };
         let other = || ObjectKey::parse(&format!("3-{}", self.seed.below(12))).expect("it is a key");
