@@ -164,7 +164,14 @@ async fn rows(
             }
         };
     }
-    intake.end().await?;
+    let mut end = std::pin::pin!(intake.end());
+    if let Ok(ended) = core.env.clock.timeout(core.settings.silence_max, &mut end).await {
+        ended?;
+    } else {
+        // The client withholds its last chunk or its trailer.
+        writer.rest().await?;
+        end.await?;
+    }
     digester.finish().await
 }
 

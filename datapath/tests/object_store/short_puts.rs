@@ -2,9 +2,10 @@
 
 use crate::{
     cluster::Faults,
-    world::{Choice, World, ms, while_time_passes},
+    world::{Choice, World, ms, payload, put, while_time_passes},
 };
-use ashlar_types::{DriveId, FailureDomain, Profile};
+use ashlar_types::{BodyFrame, DriveId, FailureDomain, Profile};
+use futures_util::{StreamExt, stream};
 
 const LENGTHS: [usize; 3] = [100_000, (256 << 10) + 1, 1 << 20];
 
@@ -45,5 +46,19 @@ async fn a_refusal_costs_no_shard_and_leaves_no_orphan() {
         assert!(world.drives.commits() > 30, "some were written twice");
         world.drives.until(|drives| drives.shards().len() == 30).await;
         assert_eq!(world.repairs(), []);
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_withholds_the_end_of_its_body_holds_no_row() {
+    let world = world(6);
+    let sent = stream::iter([Ok(BodyFrame::Data(world.bytes(1 << 20)))]).chain(stream::pending());
+    let written = async {
+        world.drives.until(|drives| drives.appended(DriveId(1)) == 4).await;
+        world.until_memory_is_free().await;
+    };
+    tokio::select! {
+        ended = world.store.put_object(put("k", payload(Box::pin(sent), Some(1 << 20)))) => panic!("{ended:?}"),
+        () = while_time_passes(&world, ms(100), written) => {}
     }
 }
