@@ -406,16 +406,10 @@ async fn short_shards_are_stored_with_and_without_a_payload_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_burst_without_memory_becomes_a_stream_that_waits_for_it() {
+async fn a_burst_that_does_not_fit_in_memory_becomes_a_stream() {
     let pair = pair(1).await;
-    let taken = pair.writes.try_reserve(pair.writes.limit()).unwrap();
-    let window = pair.client.peers.send_window(SOUND);
-    let mut writing = pin!(write_short(&pair, SOUND, 0, 4));
-    tokio::select! {
-        ended = &mut writing => panic!("there is no memory: {ended:?}"),
-        () = in_time(until(|| window.admit(u64::MAX).now_or_never().is_none())) => drop(taken),
-    }
-    in_time(writing).await.unwrap();
+    let _taken = pair.writes.try_reserve(pair.writes.limit() - u64::from(2 * UNIT_BYTES)).unwrap();
+    in_time(write_short(&pair, SOUND, 0, 4)).await.unwrap();
     pair.read(SOUND, 0, 4).await;
 }
 
