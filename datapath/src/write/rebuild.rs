@@ -128,6 +128,8 @@ async fn write(
     let range =
         ChunkRange { index: missing.chunk.index, chunk_len, range: ByteRange { start: 0, end: chunk_len } };
     let mut experience = Experience::new(core);
+    // No client waits, and asking other drives adds load where drives are late from load.
+    experience.pace.set_min(core.settings.hedge_most);
     let mut reader = ChunkReader::new(core, &coding, &subject, blob, range, &Suspects::default())?;
     reader.is_held = false;
     if source == Source::Others {

@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::StoredShard,
-    world::{Choice, World, ms, profile, settle},
+    world::{Choice, World, ms, profile, settle, while_time_passes},
 };
 use ashlar_catalog::command::{FencePg, PartitionCommand, SupersededSlot};
 use ashlar_datapath::Background;
@@ -190,4 +190,32 @@ async fn repair_beside_clients(m: u8, pause_ms: u64) {
     let (repaired, ()) = tokio::join!(world.repair(1, ..), watch);
     assert_eq!(repaired.repaired, 1);
     assert_eq!(world.drives.shard(drive, shard).unwrap().units, before.units);
+}
+
+#[tokio::test]
+async fn a_rebuild_reads_around_a_drive_only_when_it_is_very_late() {
+    let world = World::new(Choice { drives: 10, ..Choice::of(profile(4, 2, 20, 0)) });
+    world.put("key", &world.bytes(20_000)).await.unwrap();
+    // The gateway learns that drives answer at once.
+    world.read("key").await.unwrap();
+    let shards = world.drives.shards();
+    let holder = |slot| *shards.iter().find(|(_, shard)| shard.slot.0 == slot).unwrap();
+    let ((drive, shard), (late, _)) = (holder(0), holder(1));
+    world.store.report_damaged(drive, world.drives.shard(drive, shard).unwrap().meta).await.unwrap();
+    world.drives.remove(drive, shard);
+    world.drives.fault(late, |faults| faults.holds_get = true);
+    let (mut repair, before) = (Box::pin(world.repair(1, ..)), world.drives.gets_of(late));
+    let waiting = async {
+        world.drives.until(|drives| drives.gets_of(late) > before).await;
+        settle().await;
+        let asked = world.drives.gets();
+        world.clock.advance(ms(150));
+        settle().await;
+        assert_eq!(world.drives.gets(), asked);
+    };
+    tokio::select! {
+        _ = &mut repair => panic!("the repair did not wait"),
+        () = waiting => {}
+    }
+    assert_eq!(while_time_passes(&world, ms(10), repair).await.repaired, 1);
 }
