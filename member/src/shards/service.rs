@@ -266,8 +266,8 @@ impl Payloads {
     ) -> Result<(), Status> {
         let (share, mut units) = (self.writes.of(DriveId(open.drive)), Some(Vec::new()));
         for _ in 0..open.whole_units {
-            let Some(Frame::Unit(unit)) = frames.next().await.transpose()?.and_then(|frame| frame.frame)
-            else {
+            let frame = self.next_of_burst(&mut frames, &mut units).await?;
+            let Some(Frame::Unit(unit)) = frame.and_then(|frame| frame.frame) else {
                 return Err(Status::cancelled("the stream ended before its last unit"));
             };
             match (&mut units, admit(&share, convert::unit_from_wire(unit)?)) {
@@ -275,10 +275,23 @@ impl Payloads {
                 _ => units = None,
             }
         }
-        if frames.next().await.transpose()?.is_some() {
+        if self.next_of_burst(&mut frames, &mut units).await?.is_some() {
             return Err(Status::invalid_argument("a put has more frames than it announced"));
         }
         self.write_whole(open, units).await
+    }
+
+    /// A sender that stalls loses the units that have arrived.
+    async fn next_of_burst(
+        &self,
+        frames: &mut (impl Stream<Item = Result<wire::PutFrame, Status>> + Unpin + Send),
+        units: &mut Option<Vec<ShardUnit>>,
+    ) -> Result<Option<wire::PutFrame>, Status> {
+        if let Ok(frame) = self.service.env.clock.timeout(SILENCE_MAX, frames.next()).await {
+            return frame.transpose();
+        }
+        *units = None;
+        frames.next().await.transpose()
     }
 
     /// `None`: there was no memory for the units. The caller then gets `Busy`, and opens a stream.

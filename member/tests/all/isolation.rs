@@ -414,6 +414,23 @@ async fn a_burst_that_does_not_fit_in_memory_becomes_a_stream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_burst_that_stalls_loses_its_memory() {
+    let pair = pair(0).await;
+    let open = PutFrame::Open(wire::Open { drive: SOUND.0, meta: convert::encode(&meta(0)), whole_units: 2 });
+    let frames = [open, PutFrame::Unit { unit: unit(0), confirm: false }].map(convert::put_parts).map(Ok);
+    let (frames, service) =
+        (stream::iter(frames).chain(stream::pending()), pair.client.peers.bulk(&pair.address));
+    let released = async {
+        until(|| pair.writes.available() < pair.writes.limit()).await;
+        until(|| pair.writes.available() == pair.writes.limit()).await;
+    };
+    tokio::select! {
+        _ = payload::exchange::<wire::PutReply, _>(service, None, PUT, 2 * WATCHDOG, frames) => panic!("the call ended"),
+        () = in_time(released) => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_burst_reports_the_failure_of_its_drive() {
     let pair = pair(1).await;
     let on = FaultOn { operation: Operation::Write, path_contains: "extents/".into(), nth: 0 };
