@@ -10,7 +10,7 @@ const KILLED: [(&str, u64, &str); 8] = [
     ("LocalLeaderRead", 1, "linearizable"),
     ("VoteNotSynced", 5, "votes last"),
     ("AckBeforeFlush", 5, " last"),
-    ("OldMetadataUsed", 8, " last"),
+    ("OldMetadataUsed", 44, " last"),
     ("FenceIgnored", 1, "had been moved, and counts"),
     ("SnapshotWithoutTable", 1, "replicas"),
     ("CompleteNotAtomic", 1, "linearizable"),
