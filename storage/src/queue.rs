@@ -21,9 +21,9 @@ pub(crate) struct NewShard {
     /// Its epoch is filled in when the batch is made.
     pub(crate) header: RecordHeader,
     pub(crate) body: Vec<u8>,
-    /// Of a small shard.
+    /// The bytes of a small shard.
     pub(crate) payload: Vec<Bytes>,
-    /// Of a large shard.
+    /// The places of a large shard's bytes.
     pub(crate) extents: Box<[Extent]>,
     /// The bytes of its only extent, if the commit thread has to write them. Otherwise all extents are written already.
     pub(crate) piece: Vec<Bytes>,

@@ -13,13 +13,13 @@ use super::{
 use openraft::{RaftState, ServerState};
 use std::collections::BTreeSet;
 
-/// What decides whether a witness is enough.
+/// The part of Raft's state that decides whether a witness is enough.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct View<'a> {
     pub(super) leads: bool,
     pub(super) vote: Vote,
     pub(super) committed: Option<LogId>,
-    /// Of the latest membership in the log; two sets during a change.
+    /// The voters of the latest membership in the log: two sets during a change.
     pub(super) voters: &'a [BTreeSet<u64>],
 }
 
