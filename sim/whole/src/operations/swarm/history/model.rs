@@ -137,7 +137,7 @@ impl Model {
         self.purged.insert(key.to_owned(), until);
     }
 
-    fn is_purged(&self, key: &str, view: &View) -> bool {
+    pub(super) fn is_purged(&self, key: &str, view: &View) -> bool {
         self.purged.get(key).is_some_and(|until| view.window.from < *until)
     }
 

@@ -30,10 +30,16 @@ impl World {
     pub(in crate::operations) fn roll_back(&mut self) -> Result<bool, Failed> {
         let (journal, bucket) = (self.history.journal.clone(), self.bucket()?);
         let oldest = journal.records().kept().first().copied();
-        let Some(to) = oldest.and_then(|moment| journal.records().moments[moment].past) else {
+        let Some((moment, to)) = oldest.and_then(|at| Some((at, journal.records().moments[at].past?))) else {
             return Ok(false);
         };
-        let wanted = self.contents(&bucket, Some(to))?;
+        // A rollback deletes no key whose history was purged.
+        let mut wanted = self.contents(&bucket, None)?;
+        wanted.retain(|key, _| {
+            let records = journal.records();
+            records.model.is_purged(key, &records.moments[moment].view)
+        });
+        wanted.extend(self.contents(&bucket, Some(to))?);
         self.undo(Task::Rollback { to }, wanted)
     }
 
