@@ -36,7 +36,7 @@ pub use refusal::{NOT_OWNER, object_error, propose_error, query_error};
 pub use replica::{Arriving, Outgoing, sent_len};
 pub use seal::{Keyring, StoreKey};
 pub use settings::{Memory, Settings, TagHashing};
-pub use shard_io::{ShardError, ShardIo, ShardSink, ShardSource, Unit, counted};
+pub use shard_io::{ShardError, ShardIo, ShardSink, ShardSource, Unit};
 pub use store::ObjectStore;
 pub use upkeep::{
     census::{CensusAt, CountedChunk},

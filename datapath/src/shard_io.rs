@@ -14,20 +14,6 @@ pub struct Unit {
     pub sum: UnitSum,
 }
 
-/// Bytes that keep their `memory` reserved until the last reference to them is dropped.
-pub fn counted(bytes: Bytes, memory: impl Send + 'static) -> Bytes {
-    struct Counted<M> {
-        bytes: Bytes,
-        _memory: M,
-    }
-    impl<M> AsRef<[u8]> for Counted<M> {
-        fn as_ref(&self) -> &[u8] {
-            &self.bytes
-        }
-    }
-    Bytes::from_owner(Counted { bytes, _memory: memory })
-}
-
 /// Why a drive did not do what it was asked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ShardError {

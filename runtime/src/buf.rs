@@ -93,6 +93,20 @@ impl DerefMut for AlignedBuf {
     }
 }
 
+/// Bytes that keep their `memory` reserved until the last reference to them is dropped.
+pub fn counted(bytes: Bytes, memory: impl Send + 'static) -> Bytes {
+    struct Counted<M> {
+        bytes: Bytes,
+        _memory: M,
+    }
+    impl<M> AsRef<[u8]> for Counted<M> {
+        fn as_ref(&self) -> &[u8] {
+            &self.bytes
+        }
+    }
+    Bytes::from_owner(Counted { bytes, _memory: memory })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -7,7 +7,7 @@
 //! Invariant: one user alone holds at most three quarters of the node's budget: a quarter, and one document.
 
 use crate::error::{ErrorCode, S3Result};
-use ashlar_runtime::{ByteBudget, Clock, ClockExt, Reservation, sync::lock};
+use ashlar_runtime::{ByteBudget, Clock, ClockExt, Reservation, buf::counted, sync::lock};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use std::{
@@ -176,23 +176,8 @@ impl Charge {
     pub fn reply(mut self, bytes: Bytes) -> Bytes {
         let Some(claims) = self.claims.as_mut().filter(|_| bytes.len() > SHORT_LEN_MAX) else { return bytes };
         claims.iter_mut().for_each(|claim| claim.shrink_to(bytes.len() as u64));
-        holding(bytes, self)
+        counted(bytes, self)
     }
-}
-
-/// The same bytes, which release `memory` when their last copy is dropped.
-pub(crate) fn holding(bytes: Bytes, memory: impl Send + 'static) -> Bytes {
-    struct Holding<T> {
-        bytes: Bytes,
-        _memory: T,
-    }
-
-    impl<T> AsRef<[u8]> for Holding<T> {
-        fn as_ref(&self) -> &[u8] {
-            &self.bytes
-        }
-    }
-    Bytes::from_owner(Holding { bytes, _memory: memory })
 }
 
 #[cfg(test)]

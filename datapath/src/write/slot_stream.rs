@@ -4,8 +4,8 @@
 //! and no memory.
 //! Lifecycle: open -send*-> (commit -> ended) or (dropped or cancelled -> ended without a shard).
 
-use crate::shard_io::{ShardError, ShardSink, Unit, counted};
-use ashlar_runtime::{ByteBudget, TaskHandle, Tasks};
+use crate::shard_io::{ShardError, ShardSink, Unit};
+use ashlar_runtime::{ByteBudget, TaskHandle, Tasks, buf::counted};
 use ashlar_types::DriveId;
 use bytes::Bytes;
 use std::sync::Arc;

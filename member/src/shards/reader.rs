@@ -4,7 +4,8 @@ use super::{
     drives::shard_error,
     shares::{DriveShare, Memory},
 };
-use ashlar_datapath::{ShardError, ShardSource, Unit, counted};
+use ashlar_datapath::{ShardError, ShardSource, Unit};
+use ashlar_runtime::buf::counted;
 use ashlar_storage::{DriveStore, UnitRead};
 use ashlar_types::ShardId;
 use async_trait::async_trait;

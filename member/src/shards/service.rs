@@ -10,12 +10,12 @@ use crate::shards::{
     shares::{DriveShare, Memory, OpenPut, SharedBudget, Transit, in_transit_bytes},
     wire as convert,
 };
-use ashlar_datapath::{ShardError, ShardSource, Unit, counted};
+use ashlar_datapath::{ShardError, ShardSource, Unit};
 use ashlar_placement::ClusterMap;
 use ashlar_proto::shard::{
     self as wire, put_frame::Frame, shard_service_server::ShardService as ShardServiceTrait,
 };
-use ashlar_runtime::{ByteBudget, ClockExt, Env};
+use ashlar_runtime::{ByteBudget, ClockExt, Env, buf::counted};
 use ashlar_storage::{ShardUnit, ShardWriter};
 use ashlar_types::{DriveId, NodeId, ShardMeta};
 use futures_util::{FutureExt, Stream, StreamExt, stream};

@@ -10,7 +10,6 @@ use crate::{
     backend::Rejected,
     call::Call,
     connection::Connection,
-    document_memory::holding,
     error::{ErrorCode, S3Error, S3Result, denied, tells_of_keys},
     events::{Dialect, Sender, Subscription, listened, names, seats::Seat},
     policy::{Known, Policy},
@@ -18,6 +17,7 @@ use crate::{
     table::Operation,
     target::Query,
 };
+use ashlar_runtime::buf::counted;
 use ashlar_types::{
     BucketId, BucketName, ObjectError, ObjectKey, Sealer, VersionInfo,
     event::{Cause, EventName, EventRule, ObjectEvent},
@@ -143,7 +143,7 @@ impl Listener {
             if !lines.is_empty() {
                 lines.shrink_to_fit();
                 memory.iter_mut().for_each(|memory| memory.shrink(lines.len() as u64));
-                return Ok(Some(holding(lines.into(), memory)));
+                return Ok(Some(counted(lines.into(), memory)));
             }
         }
     }
