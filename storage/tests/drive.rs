@@ -16,6 +16,7 @@ mod drive {
     mod recovering;
     mod resting;
     mod scrubbing;
+    mod shared_writes;
     mod sim_drive;
     mod space;
     mod starved_disk;
