@@ -27,6 +27,9 @@ const FIRST_PATIENCE_MIN: Duration = Duration::from_millis(1);
 /// Steps that settle at about the 97th percentile.
 const OF_TAIL: Steps = Steps { up: 1.3, down: 1.008 };
 
+/// A drive that answers so many times sooner than others can be asked after them, at little cost in latency.
+const FAR_SOONER: f64 = 8.0;
+
 /// Answers after which the percentile is used.
 const FIRST_ANSWERS_MIN: u32 = 100;
 
@@ -104,6 +107,18 @@ impl Speeds {
         let tail = known.tails.entry(drive).or_insert(known.usual_tail).take(latency, &OF_TAIL);
         known.usual_tail.take(Duration::from_secs_f64(tail), &OF_ALL);
         known.first_answers = known.first_answers.saturating_add(1);
+    }
+
+    /// Whether each of `drives` returns its first unit far sooner than any of `others`, by their 97th percentiles.
+    pub(crate) fn are_far_sooner(
+        &self,
+        mut drives: impl Iterator<Item = DriveId>,
+        others: impl Iterator<Item = DriveId>,
+    ) -> bool {
+        let known = self.known();
+        let tail = |drive| known.tails.get(&drive)?.0;
+        let Some(soonest) = others.filter_map(tail).reduce(f64::min) else { return false };
+        drives.all(|drive| tail(drive).is_some_and(|tail| tail * FAR_SOONER <= soonest))
     }
 
     /// Counts a new read, and returns its wait for the first units: a time that healthy drives rarely exceed.
@@ -225,6 +240,19 @@ mod tests {
             "one slow drive"
         );
         assert!(patience_ms(|_, round| if round % 10 == 0 { 12 } else { 2 }) > 11.0, "all are late at times");
+    }
+
+    #[test]
+    fn a_drive_that_often_misses_its_cache_is_not_far_sooner() {
+        let speeds = Speeds::default();
+        let is_far_sooner =
+            |drive| speeds.are_far_sooner([DriveId(drive)].into_iter(), [3, 4].map(DriveId).into_iter());
+        assert!(!is_far_sooner(1));
+        for round in 0..1000 {
+            let latencies = [MS, if round % 10 == 0 { 10 * MS } else { MS }, 10 * MS, 500 * MS];
+            (1..).zip(latencies).for_each(|(drive, latency)| speeds.felt_first(DriveId(drive), latency));
+        }
+        assert_eq!([1, 2, 5].map(is_far_sooner), [true, false, false]);
     }
 
     #[test]

@@ -175,6 +175,17 @@ impl ChunkReader {
         Trust { good: self.standing(SlotHealth::Good), suspect, local: self.local }
     }
 
+    /// The local slots if they answer far sooner than all others, as from the page cache on a busy node. Else none.
+    pub(super) fn cached_slots(&self) -> SlotSet {
+        let drives = |slots: SlotSet| slots.iter().filter_map(|slot| self.drive_of(slot));
+        let remote = self.standing(SlotHealth::Good).without(self.local);
+        if self.core.reading.are_far_sooner(drives(self.local), drives(remote)) {
+            self.local
+        } else {
+            SlotSet::EMPTY
+        }
+    }
+
     fn standing(&self, standing: SlotHealth) -> SlotSet {
         self.slots
             .iter()

@@ -3,6 +3,7 @@
 //! Pure. Implements these rules of `docs/architecture.md`:
 //!  - a healthy stripe reads only the requested slots;
 //!  - if that is k units anyway, local parity replaces remote data: decoding is cheaper than the network;
+//!  - cached local units are read after the remote ones have arrived, so that they are in the CPU cache when they are sent;
 //!  - a missing, damaged, unreachable or overdue slot is replaced by as many other slots as reconstruction
 //!    needs: good ones first, suspect ones as a last resort;
 //!  - inconsistent units are identified by reading all slots and leaving some out.
@@ -20,6 +21,8 @@ pub(crate) struct Stripe {
     pub(crate) empty: SlotSet,
     /// Needed, but decoded from local units unless one of those fails.
     pub(crate) spared: SlotSet,
+    /// Asked only when the others have answered, or one of those is overdue.
+    pub(crate) deferred: SlotSet,
     pub(crate) gathered: SlotSet,
     pub(crate) asked: SlotSet,
     /// Asked, and not answered yet.
@@ -56,13 +59,14 @@ pub(crate) enum Next {
 impl Stripe {
     pub(crate) fn new(k: usize, needed: SlotSet, empty: SlotSet, trust: Trust) -> Self {
         let none = SlotSet::EMPTY;
-        let (gathered, asked, flying, overdue) = (none, none, none, none);
+        let (deferred, gathered, asked, flying, overdue) = (none, none, none, none, none);
         let read = union(needed, empty);
         let stand_ins =
             if read.len() >= k { trust.good.intersection(trust.local).without(read) } else { none };
         let spared =
             needed.intersection(trust.good).without(trust.local).iter().take(stand_ins.len()).collect();
-        Self { k, needed, empty, spared, gathered, asked, flying, overdue, tries: Tries::Direct, vain: None }
+        let (tries, vain) = (Tries::Direct, None);
+        Self { k, needed, empty, spared, deferred, gathered, asked, flying, overdue, tries, vain }
     }
 
     pub(crate) fn lacking(&self) -> SlotSet {
@@ -102,7 +106,10 @@ impl Stripe {
             Tries::Direct => self.next_wave(trust),
             Tries::LeavingOut => union(trust.good, trust.suspect),
         };
-        let wave = wave.without(self.asked).without(self.empty);
+        let mut wave = wave.without(self.asked).without(self.empty);
+        if self.overdue.is_empty() && !union(wave, self.flying).without(self.deferred).is_empty() {
+            wave = wave.without(self.deferred);
+        }
         let is_new = self.vain != Some(self.gathered);
         if !wave.is_empty() {
             Next::Ask(wave)
@@ -189,6 +196,19 @@ mod tests {
     }
 
     #[test]
+    fn deferred_slots_are_asked_when_the_others_have_answered_or_are_overdue() {
+        let trust = Trust { local: set(&[0, 5]), ..trust(&[]) };
+        let mut stripe = Stripe::new(K.into(), set(&[0, 1, 2, 3]), SlotSet::EMPTY, trust);
+        stripe.deferred = trust.local;
+        assert_eq!(stripe.judge(trust), Next::Ask(set(&[2, 3])));
+        (stripe.asked, stripe.gathered, stripe.flying) = (set(&[2, 3]), set(&[2]), set(&[3]));
+        assert_eq!(stripe.judge(trust), Next::Wait);
+        assert_eq!(Stripe { overdue: set(&[3]), ..stripe.clone() }.judge(trust), Next::Ask(set(&[0, 1, 5])));
+        (stripe.gathered, stripe.flying) = (set(&[2, 3]), SlotSet::EMPTY);
+        assert_eq!(stripe.judge(trust), Next::Ask(set(&[0, 5])));
+    }
+
+    #[test]
     fn a_suspect_slot_is_stood_in_for_and_asked_last() {
         assert_eq!(stripe(&[1]).judge(trust(&[1])), Next::Ask(set(&[0, 2, 3, 4])));
         assert_eq!(stripe(&[1]).judge(trust(&[1, 4, 5])), Next::Ask(set(&[0, 1, 2, 3])));
@@ -223,11 +243,13 @@ mod tests {
         #[test]
         fn a_stripe_is_whole_if_and_only_if_k_slots_answer(
             needed in 1_u8..64, answers in 0_u8..64, suspect in 0_u8..64, local in 0_u8..64, fits in any::<bool>(),
+            deferred in 0_u8..64,
         ) {
             let of = |bits: u8| (0..SLOTS).filter(|slot| bits & 1 << slot != 0).collect::<SlotSet>();
             let (needed, answers, suspect) = (of(needed), of(answers), of(suspect));
             let trust = Trust { good: SlotSet::first(SLOTS).without(suspect), suspect, local: of(local) };
             let mut stripe = Stripe::new(K.into(), needed, SlotSet::EMPTY, trust);
+            stripe.deferred = of(deferred & local);
             let mut is_whole = None;
             for _ in 0..100 {
                 match stripe.judge(trust) {

@@ -110,6 +110,9 @@ impl ChunkReader {
         let shape = Shape::of(&self.coding.geometry, self.range.chunk_len, stripe);
         let mut gathered = Gathered::new(usize::from(self.coding.profile.slots()));
         let mut known = Stripe::new(usize::from(self.coding.geometry.k()), needed, shape.empty, self.trust());
+        if experience.pace.is_first() {
+            known.deferred = self.cached_slots();
+        }
         let mut in_flight = FuturesUnordered::new();
         let started = self.core.now();
         let mut last_asked = started;

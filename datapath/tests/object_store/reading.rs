@@ -92,6 +92,28 @@ async fn local_parity_is_read_in_place_of_remote_data_unless_it_is_lost() {
     }
 }
 
+#[tokio::test]
+async fn a_cached_local_shard_is_read_when_the_remote_one_has_arrived() {
+    let world = world_of(profile(2, 1, 100, 0));
+    let bytes = world.bytes(20_000);
+    world.put("k", &bytes).await.unwrap();
+    let (local, remote) = (shard_of(&world, 0).0, shard_of(&world, 1).0);
+    world.drives.fault(local, |faults| faults.local = true);
+    let mut early_gets = Vec::new();
+    for read in 0..20 {
+        world.drives.fault(remote, |faults| faults.holds_get = true);
+        let answer = async {
+            world.drives.until(|drives| drives.gets_of(remote) > read).await;
+            settle().await;
+            early_gets.push(world.drives.gets_of(local) - read);
+            world.clock.advance(ms(1));
+            world.drives.fault(remote, |faults| faults.holds_get = false);
+        };
+        assert_eq!(tokio::join!(world.read("k"), answer).0.unwrap(), bytes);
+    }
+    assert_eq!((early_gets[0], early_gets[19]), (1, 0), "{early_gets:?}");
+}
+
 /// A slot that is read for its own unit at the start of a range may be asked again at the end of it, in the place of
 /// another.
 #[tokio::test]
