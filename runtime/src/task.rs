@@ -38,6 +38,9 @@ pub trait Spawner: fmt::Debug + Send + Sync {
     fn background(&self, name: String, drive: BoxedTask) -> WorkerHandle {
         self.driver(name, drive)
     }
+
+    /// See [`Tasks::release_woken`].
+    fn release_woken(&self) {}
 }
 
 /// Cheap to clone.
@@ -57,6 +60,12 @@ impl Tasks {
     /// Starts a task. Dropping the handle aborts it.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) -> TaskHandle {
         self.0.spawn(name, Box::pin(task))
+    }
+
+    /// Lets another thread run the task that the caller has just woken. By default it runs on the caller's thread when the
+    /// caller yields, which is cheaper for a reply, but confines two stages of a pipeline to one core.
+    pub fn release_woken(&self) {
+        self.0.release_woken();
     }
 
     /// Starts a thread for blocking work. Dropping the handle lets it run on; `join` waits for it.

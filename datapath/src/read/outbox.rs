@@ -4,7 +4,7 @@
 //! from a client that has paused.
 
 use super::client_rate::ClientRate;
-use ashlar_runtime::{ByteBudget, Reservation, sync::lock};
+use ashlar_runtime::{ByteBudget, Reservation, Tasks, sync::lock};
 use ashlar_types::ObjectError;
 use bytes::Bytes;
 use std::{
@@ -58,6 +58,8 @@ struct State {
     /// Of that piece.
     handed_memory: Option<Arc<Reservation>>,
     rate: ClientRate,
+    /// The task has more to read, and waits for the client to take a row.
+    is_full: bool,
     client: Option<Waker>,
     /// What the client gets when it asks for more than the rows.
     end: Option<ObjectError>,
@@ -104,6 +106,7 @@ impl Outbox {
         &self,
         context: &Context<'_>,
         now: Duration,
+        tasks: &Tasks,
     ) -> Poll<Result<Bytes, ObjectError>> {
         let mut state = self.state();
         if let Some((handed_at, len)) = state.handed.take() {
@@ -125,6 +128,11 @@ impl Outbox {
             state.rows.pop_front();
             state.first_since = now;
             self.changed.notify_one();
+            if std::mem::take(&mut state.is_full) {
+                drop(state);
+                // The next rows are read while this thread sends.
+                tasks.release_woken();
+            }
         }
         Poll::Ready(Ok(bytes))
     }
@@ -141,7 +149,12 @@ impl Outbox {
 
     /// Waits until at most so many rows are left. Cancel-safe.
     pub(super) async fn until_rows(&self, rows: usize) {
-        self.until(|state| state.rows.len() <= rows).await;
+        self.until(|state| {
+            let must_wait = state.rows.len() > rows;
+            state.is_full = must_wait && rows > 0;
+            !must_wait
+        })
+        .await;
     }
 
     /// Waits until the client has all rows and asks for more. Cancel-safe.
@@ -149,8 +162,8 @@ impl Outbox {
         self.until(|state| state.rows.is_empty() && state.handed.is_none()).await;
     }
 
-    async fn until(&self, is_done: impl Fn(&State) -> bool) {
-        while !is_done(&self.state()) {
+    async fn until(&self, is_done: impl Fn(&mut State) -> bool) {
+        while !is_done(&mut self.state()) {
             self.changed.notified().await;
         }
     }

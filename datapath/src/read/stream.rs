@@ -378,7 +378,7 @@ impl Stream for ObjectStream {
         if self.left == 0 {
             return Poll::Ready(None);
         }
-        let piece = ready!(self.outbox.poll_piece(context, self.core.now()));
+        let piece = ready!(self.outbox.poll_piece(context, self.core.now(), &self.core.env.tasks));
         match &piece {
             Ok(bytes) => {
                 self.left = self.left.saturating_sub(bytes.len() as u64);

@@ -30,12 +30,31 @@ impl Spawner for RealSpawner {
         };
         self.worker(name, Box::new(work))
     }
+
+    /// Tokio keeps the latest woken task in a slot that other workers cannot steal from. A new task displaces it.
+    fn release_woken(&self) {
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(async {});
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use crate::Tasks;
-    use std::sync::mpsc;
+    use std::{sync::mpsc, time::Duration};
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_released_task_runs_while_its_waker_keeps_its_thread() {
+        let (tasks, (ran, has_run)) = (Tasks::real(), mpsc::channel());
+        let waker = async move {
+            // A new task is scheduled like a woken one.
+            let _woken = Tasks::real().spawn("woken", async move { ran.send(()).unwrap() });
+            Tasks::real().release_woken();
+            has_run.recv_timeout(Duration::from_secs(10)).unwrap();
+        };
+        tasks.spawn("waker", waker).join().await;
+    }
 
     #[test]
     fn a_background_thread_steps_back_and_its_maker_does_not() {
