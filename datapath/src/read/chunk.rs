@@ -179,7 +179,7 @@ impl ChunkReader {
     pub(super) fn cached_slots(&self) -> SlotSet {
         let drives = |slots: SlotSet| slots.iter().filter_map(|slot| self.drive_of(slot));
         let remote = self.standing(SlotHealth::Good).without(self.local);
-        if self.core.reading.are_far_sooner(drives(self.local), drives(remote)) {
+        if !self.has_slow_client && self.core.reading.are_far_sooner(drives(self.local), drives(remote)) {
             self.local
         } else {
             SlotSet::EMPTY
