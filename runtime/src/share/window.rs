@@ -76,8 +76,13 @@ impl Window {
         window.measured.own.add(tick.own);
         window.measured.lighter.add(tick.lighter);
         window.measured.has_queued |= tick.has_queued;
+        // Steps with rests between them cannot slow each other down, and waiting for enough of them would take long.
+        if window.size < 1.0 {
+            window.measured.own = Steps::default();
+        }
         let has_enough = window.is_settled
-            && f64::from(window.measured.own.count) >= window.size.max(STEPS_MIN.into())
+            && (window.size < 1.0
+                || f64::from(window.measured.own.count) >= window.size.max(STEPS_MIN.into()))
             && window.measured.lighter.count >= STEPS_MIN;
         if has_enough || now >= window.measured_since + MEASURE_MAX {
             let measured = std::mem::take(&mut window.measured);
