@@ -70,24 +70,23 @@ impl Outbox {
         lock(&self.state)
     }
 
-    /// Changes the state and wakes the client.
-    fn tell(&self, change: impl FnOnce(&mut State)) {
+    /// Changes the state and wakes the client. Returns whether it was waiting.
+    fn tell(&self, change: impl FnOnce(&mut State)) -> bool {
         let mut state = self.state();
         change(&mut state);
         let client = state.client.take();
         drop(state);
-        if let Some(client) = client {
-            client.wake();
-        }
+        client.map(Waker::wake).is_some()
     }
 
-    pub(super) fn push(&self, row: Row, now: Duration) {
+    /// Returns whether the client was waiting for the row.
+    pub(super) fn push(&self, row: Row, now: Duration) -> bool {
         self.tell(|state| {
             if state.rows.is_empty() {
                 state.first_since = now;
             }
             state.rows.push_back(row);
-        });
+        })
     }
 
     /// No more rows follow. The first error counts.

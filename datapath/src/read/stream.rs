@@ -37,6 +37,8 @@ use std::{
 const SLOW_RUN_ROWS: u64 = 4;
 /// The next chunk or part is requested so many rows before the end of the current one: one span.
 const NEXT_CHUNK_ROWS: u32 = 16;
+/// With fewer rows left, a second core gains less than moving the rows to its cache costs.
+const LONG_READ_ROWS: u64 = 4;
 /// A read forgets after this time which drives were slow. A slow download lasts hours, and would else reconstruct the units
 /// of every drive that was late once.
 const SUSPECTS_AGE_MAX: Duration = Duration::from_secs(10);
@@ -273,11 +275,10 @@ impl Reading {
         let suspects = &self.experience.suspects;
         let mut reader = ChunkReader::new(&self.core, &coding, &plan.subject, blob, chunk, suspects)?;
         reader.serve_slow_client();
-        // One turn serves all rows: they are requested together.
-        let core = Arc::clone(&self.core);
+        // One turn serves all rows: they are requested together. It comes before the memory, whose queue has a deadline.
+        let (core, _turn) = (Arc::clone(&self.core), request::turn().await);
         let _memory =
             core.turn(&core.settings.memory.slow_fetches, coding.coded_len(chunk.chunk_len)).await?;
-        let _turn = request::turn().await;
         for stripe in reader.stripes() {
             let pieces = self.read_row(plan, &mut reader, stripe).await?;
             self.push(&placed, pieces, memory.clone().map_or(Held::Uncounted, Held::SlowReads))?;
@@ -319,8 +320,13 @@ impl Reading {
         if position.offset == placed.plan.range.len() {
             check_crc(position.whole_crc64, placed.plan.whole_crc64)?;
         }
+        let (len, left) = (position.offset - self.position.offset, placed.plan.range.len() - position.offset);
+        let is_long = matches!(held, Held::Reads { .. }) && left >= LONG_READ_ROWS * len;
         self.position = position;
-        self.outbox.push(Row { pieces, held }, self.core.now());
+        if self.outbox.push(Row { pieces, held }, self.core.now()) && is_long {
+            // This row is sent while this thread reads the next ones.
+            self.core.env.tasks.release_woken();
+        }
         Ok(())
     }
 }

@@ -25,5 +25,6 @@ mod short_puts;
 mod slow_clients;
 mod slow_drive;
 mod tags;
+mod tasks;
 mod world;
 mod writing;

@@ -2,8 +2,14 @@
 
 use crate::world::{Choice, World, collect, ms, profile, settle, world, world_of};
 use ashlar_catalog::command::{Command, PartitionCommand};
+use ashlar_runtime::{
+    request::{self, Request},
+    share::{Share, Turn, divide},
+};
 use ashlar_types::{DriveId, ObjectError, RangeRequest, ShardId, service::Selection};
+use futures_util::FutureExt;
 use proptest::prelude::*;
+use std::sync::Arc;
 
 /// One of the ways in which a slot can be lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,19 +105,77 @@ async fn a_cached_local_shard_is_read_when_the_remote_one_has_arrived() {
     world.put("k", &bytes).await.unwrap();
     let (local, remote) = (shard_of(&world, 0).0, shard_of(&world, 1).0);
     world.drives.fault(local, |faults| faults.local = true);
-    let mut early_gets = Vec::new();
-    for read in 0..20 {
+    let early_gets = async || {
+        let (local_before, remote_before) = (world.drives.gets_of(local), world.drives.gets_of(remote));
         world.drives.fault(remote, |faults| faults.holds_get = true);
         let answer = async {
-            world.drives.until(|drives| drives.gets_of(remote) > read).await;
+            world.drives.until(|drives| drives.gets_of(remote) > remote_before).await;
             settle().await;
-            early_gets.push(world.drives.gets_of(local) - read);
+            let early = world.drives.gets_of(local) - local_before;
             world.clock.advance(ms(1));
             world.drives.fault(remote, |faults| faults.holds_get = false);
+            early
         };
-        assert_eq!(tokio::join!(world.read("k"), answer).0.unwrap(), bytes);
+        let (read, early) = tokio::join!(world.read("k"), answer);
+        assert_eq!(read.unwrap(), bytes);
+        early
+    };
+    assert_eq!(early_gets().await, 1);
+    for _ in 0..18 {
+        early_gets().await;
     }
-    assert_eq!((early_gets[0], early_gets[19]), (1, 0), "{early_gets:?}");
+    assert_eq!(early_gets().await, 0);
+    // Its reads record no latencies, so they would not notice that the local drive has become slow.
+    assert_eq!(request::scope(Some(queueing_request(&world).await), early_gets()).await, 1);
+}
+
+/// Otherwise its tenant's other downloads would wait for that memory until they fail.
+#[tokio::test]
+async fn a_download_that_waits_for_its_turn_holds_no_memory_for_fetches() {
+    let world = world_of(profile(4, 2, 100, 0));
+    let bytes = world.bytes(5 * 4096);
+    world.put("k", &bytes).await.unwrap();
+    let download = async {
+        let stream = world.open("k", Selection::Whole).await.unwrap().body.unwrap();
+        let turns = all_turns();
+        let other_step = async {
+            settle().await;
+            assert_eq!(world.drives.requested(), 16, "the fifth row waits");
+            assert_eq!(world.slow_fetches.available(), world.slow_fetches.limit());
+            drop(turns);
+        };
+        tokio::join!(collect(stream), other_step).0.unwrap()
+    };
+    assert_eq!(request::scope(Some(queueing_request(&world).await), download).await, bytes);
+}
+
+fn all_turns() -> Vec<Turn> {
+    std::iter::from_fn(|| request::turn().now_or_never().flatten()).collect()
+}
+
+/// A request of a tenant that waits for its turns.
+async fn queueing_request(world: &World) -> Arc<Request> {
+    let shares = [(); 2].map(|()| Arc::<Share>::default());
+    let requests: Vec<_> = (0..100).map(|_| Request::new(world.clock.clone())).collect();
+    requests.iter().for_each(|request| request.join(&shares[0]));
+    divide(&shares, 1, ms(0));
+    request::scope(Some(Arc::clone(&requests[0])), async { drop(all_turns()) }).await;
+    divide(&shares, 1, ms(0));
+    assert!(shares[0].is_queueing());
+    Arc::clone(&requests[0])
+}
+
+#[tokio::test]
+async fn only_a_long_read_is_sent_and_fetched_on_two_threads() {
+    let world = world_of(profile(4, 2, 100, 0));
+    for (rows, is_long) in [(4, false), (40, true)] {
+        world.put("k", &world.bytes(rows * 4096)).await.unwrap();
+        let stream = world.open("k", Selection::Whole).await.unwrap().body.unwrap();
+        settle().await;
+        assert_eq!(world.spawner.take_releases(), usize::from(is_long), "by the first row");
+        collect(stream).await.unwrap();
+        assert_eq!(world.spawner.take_releases() > 0, is_long);
+    }
 }
 
 /// A slot that is read for its own unit at the start of a range may be asked again at the end of it, in the place of

@@ -4,6 +4,7 @@ use crate::{
     clock::{SeededRng, TestClock},
     cluster::{Drives, WATCHDOG},
     metadata::Metadata,
+    tasks::CountingSpawner,
 };
 use ashlar_catalog::{ask, command::PartitionCommand, query::RepairRow};
 use ashlar_datapath::{Memory, ObjectStore, Settings};
@@ -31,11 +32,13 @@ pub struct World {
     pub metadata: Arc<Metadata>,
     pub clock: Arc<TestClock>,
     pub rng: Arc<SeededRng>,
+    pub spawner: Arc<CountingSpawner>,
     /// Of writes.
     pub memory: ByteBudget,
     pub gathering: ByteBudget,
     pub reads: ByteBudget,
     pub slow_reads: ByteBudget,
+    pub slow_fetches: ByteBudget,
     pub bucket: Arc<BucketInfo>,
     pub profile: Profile,
 }
@@ -110,21 +113,22 @@ impl World {
         metadata.apply(None, PartitionCommand::CreateBucket { bucket: (*bucket).clone() }).unwrap();
         let clock = Arc::new(TestClock::new());
         let rng = Arc::new(SeededRng::new(choice.seed));
+        let spawner = Arc::new(CountingSpawner::default());
         let env = Env {
             clock: clock.clone(),
             rng: rng.clone(),
-            tasks: Tasks::real(),
+            tasks: Tasks::new(spawner.clone()),
             disk: Arc::new(RealDisk),
             net: Arc::new(RealNet),
         };
         let memory = ByteBudget::new(choice.memory);
-        let [gathering, reads, slow_reads] = [(); 3].map(|()| ByteBudget::new(choice.memory));
+        let [gathering, reads, slow_reads, slow_fetches] = [(); 4].map(|()| ByteBudget::new(choice.memory));
         let mut settings = Settings::new(Memory {
             writes: memory.clone(),
             gathering: gathering.clone(),
             reads: reads.clone(),
             slow_reads: slow_reads.clone(),
-            slow_fetches: ByteBudget::new(choice.memory),
+            slow_fetches: slow_fetches.clone(),
         });
         (choice.tune)(&mut settings);
         let store = ObjectStore::new(env, metadata.clone(), Arc::new(drives.clone()), settings);
@@ -134,10 +138,12 @@ impl World {
             metadata,
             clock,
             rng,
+            spawner,
             memory,
             gathering,
             reads,
             slow_reads,
+            slow_fetches,
             bucket,
             profile: choice.profile,
         }
