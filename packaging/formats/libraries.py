@@ -25,8 +25,11 @@ class Library:
     checksum: str
 
     def texts(self) -> list[str]:
-        found = sorted(path for path in self.folder.iterdir() if path.is_file() and LICENCE_FILE.match(path.name))
-        return [path.read_text(errors="replace").strip() for path in found]
+        def find(pattern: str) -> list[Path]:
+            return sorted(path for path in self.folder.glob(pattern) if path.is_file() and LICENCE_FILE.match(path.name))
+
+        # A wrapper may have the text only beside the sources that it bundles.
+        return [path.read_text(errors="replace").strip() for path in find("*") or find("*/*")]
 
 
 def linked(repository: Path, machine: str) -> list[Library]:
