@@ -74,10 +74,20 @@ class Racer:
     def wait(self) -> None:
         end = time.monotonic() + READY_SECONDS
         while not self.is_whole():
-            if time.monotonic() > end or any(process.poll() is not None for process in self.processes):
-                logs = "".join(log.read_text(errors="replace")[-1000:] for log in self.folder.glob("*/log"))
-                sys.exit(f"{self.program} does not form a cluster:\n{logs}")
+            self.require_running()
+            if time.monotonic() > end:
+                sys.exit(f"{self.program} does not form a cluster within {READY_SECONDS} s")
             time.sleep(0.2)
+
+    def require_running(self) -> None:
+        for number, process in enumerate(self.processes):
+            if (code := process.poll()) is not None:
+                sys.exit(f"node {number} of {self.program} has ended with code {code}")
+
+    def logs(self) -> str:
+        """The end of each node's log."""
+        ends = ((log, log.read_text(errors="replace").splitlines()[-8:]) for log in sorted(self.folder.glob("*/log")))
+        return "\n".join(f"node {log.parent.name}: {line}" for log, lines in ends for line in lines)
 
     def stop(self) -> None:
         for process in self.processes:
