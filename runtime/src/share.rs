@@ -32,7 +32,7 @@ const HEAVIER: f64 = 4.0;
 /// A tenant with fewer requests in flight is never restricted.
 const HEAVY_MIN: f64 = 8.0;
 /// Beside busy tenants, the smallest window has one step for so many processors. A step works on several nodes at once,
-/// and sending its result takes about as long again.
+/// and its result is sent outside its turn.
 const PROCESSORS_PER_STEP: f64 = 16.0;
 /// The smallest window beside nearly idle tenants, in multiples of that.
 const IDLE_FACTOR: f64 = 256.0;

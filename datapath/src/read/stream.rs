@@ -37,7 +37,7 @@ use std::{
 const SLOW_RUN_ROWS: u64 = 4;
 /// The next chunk or part is requested so many rows before the end of the current one: one span.
 const NEXT_CHUNK_ROWS: u32 = 16;
-/// With fewer rows left, a second core gains less than moving the rows to its cache costs.
+/// With fewer rows left, a read stays on the core that has them in its cache.
 const LONG_READ_ROWS: u64 = 4;
 /// A read forgets after this time which drives were slow. A slow download lasts hours, and would else reconstruct the units
 /// of every drive that was late once.
