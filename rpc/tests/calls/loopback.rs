@@ -3,7 +3,11 @@
 use ashlar_rpc::{Routes, RpcIdentity, bind, serve};
 use ashlar_runtime::{Env, TaskHandle};
 use ashlar_types::ClusterId;
-use std::time::Duration;
+use std::{
+    net::Ipv4Addr,
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 use tokio::sync::oneshot;
 
 pub(crate) const LIMIT: Duration = Duration::from_secs(10);
@@ -16,7 +20,13 @@ pub(crate) struct Server {
 }
 
 pub(crate) async fn start(env: &Env, routes: Routes, identity: RpcIdentity) -> Server {
-    start_at(env, "127.0.0.1:0", routes, identity).await
+    start_at(env, &own_address(), routes, identity).await
+}
+
+/// Any port of a loopback address that nothing else uses, so that the port stays free while its server is down.
+pub(crate) fn own_address() -> String {
+    static NEXT: AtomicU32 = AtomicU32::new(Ipv4Addr::new(127, 2, 0, 1).to_bits());
+    format!("{}:0", Ipv4Addr::from_bits(NEXT.fetch_add(1, Ordering::Relaxed)))
 }
 
 pub(crate) async fn start_at(env: &Env, address: &str, routes: Routes, identity: RpcIdentity) -> Server {

@@ -3,7 +3,7 @@
 use crate::{
     authority::Authority,
     log::Log,
-    loopback::{LIMIT, OURS, Server, start, start_at},
+    loopback::{LIMIT, OURS, Server, own_address, start, start_at},
 };
 use ashlar_proto::node::{
     JoinReply, JoinRequest, PingReply, PingRequest,
@@ -106,7 +106,7 @@ async fn nodes_of_one_cluster_know_each_other_by_their_certificates() {
 async fn a_cancelled_handshake_that_the_server_has_timed_out_does_not_fail_the_next_call() {
     let (env, authority) = (Env::real(), Authority::of(OURS));
     let peers = Peers::new(env.clone(), authority.node(&env, 2));
-    let listener = ashlar_rpc::bind(&env, "127.0.0.1:0").await.unwrap();
+    let listener = ashlar_rpc::bind(&env, &own_address()).await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let handshake_begins = async {
         let (mut connection, _) = listener.accept().await.unwrap();

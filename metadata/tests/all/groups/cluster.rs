@@ -23,8 +23,12 @@ use ashlar_types::{
 use bytes::Bytes;
 use counting_disk::CountingDisk;
 use std::{
+    net::Ipv4Addr,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
     time::Duration,
 };
 use tempfile::TempDir;
@@ -173,7 +177,7 @@ impl Cluster {
 
     async fn start_new(&mut self) -> Member {
         let dir = tempfile::tempdir().unwrap();
-        let member = Member::start(dir.path(), None, "127.0.0.1:0", &self.tune).await;
+        let member = Member::start(dir.path(), None, &own_address(), &self.tune).await;
         self.dirs.push(dir);
         self.addresses.push(member.address.clone());
         self.members.push(None);
@@ -285,6 +289,13 @@ impl Cluster {
         let first = dumps.next().unwrap();
         assert!(dumps.all(|dump| dump == first), "replicas of group {group} differ");
     }
+}
+
+/// Any port of a loopback address that nothing else uses. On 127.0.0.1, an outgoing connection or another test's server
+/// could take the port while its node is down.
+fn own_address() -> String {
+    static NEXT: AtomicU32 = AtomicU32::new(Ipv4Addr::new(127, 1, 0, 1).to_bits());
+    format!("{}:0", Ipv4Addr::from_bits(NEXT.fetch_add(1, Ordering::Relaxed)))
 }
 
 fn place(number: NodeId) -> usize {
