@@ -27,7 +27,7 @@ use std::{
 };
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 /// Writes before the join: enough for the beginning of the log to be purged.
 const BEFORE: u32 = 50_000;

@@ -2,10 +2,8 @@
 
 use std::process::ExitCode;
 
-/// Payload-sized messages cost the system allocator hundreds of page faults a mebibyte; this one keeps its
-/// pages.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 fn main() -> ExitCode {
     ashlar_node::cli::main()

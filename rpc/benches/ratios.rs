@@ -31,7 +31,7 @@ use tonic::{Request, Response, Status};
 
 /// As the server does.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 const ECHO: Method = Method(1);
 const CALLERS: usize = 64;

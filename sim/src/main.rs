@@ -8,7 +8,7 @@ use ashlar_sim::{Settings, run, soak::Soak, world::trace::Echo};
 use std::{path::PathBuf, process::ExitCode, str::FromStr, time::Duration};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 /// Simulated, before a run settles.
 const MINUTES: u64 = 3;

@@ -13,7 +13,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use std::{io::Write, ops::Range, path::Path};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 const IDENTITY: DriveIdentity = DriveIdentity { cluster: ClusterId(1), drive: DriveUuid(2) };
 /// Small enough that the smaller drive has several.

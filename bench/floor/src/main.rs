@@ -17,7 +17,7 @@ use cpu::SMALL_BYTES;
 use std::path::PathBuf;
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 const ROUNDS: usize = 5;
 /// The most that a payload connection should cost, relative to the bare loop.

@@ -13,8 +13,9 @@ use std::{
 };
 
 /// Folder of a crate, and the folders that its normal and build dependencies may come from.
-const ARROWS: [(&str, &[&str]); 28] = [
+const ARROWS: [(&str, &[&str]); 29] = [
     ("types", &[]),
+    ("allocator", &[]),
     ("erasure", &[]),
     ("hashing", &["types", "runtime"]),
     ("runtime", &["types"]),
@@ -103,7 +104,7 @@ const ARROWS: [(&str, &[&str]); 28] = [
     ),
     ("node", LIBRARIES),
     ("bench", &["types", "runtime", "outbound", "s3client"]),
-    ("bench/floor", &["types", "erasure", "hashing", "runtime", "proto", "rpc"]),
+    ("bench/floor", &["types", "allocator", "erasure", "hashing", "runtime", "proto", "rpc"]),
     ("sim", SIMULATED),
     ("sim/whole", WHOLE),
     ("cluster-tests", &["types", "bench"]),
@@ -111,6 +112,7 @@ const ARROWS: [(&str, &[&str]); 28] = [
 
 const LIBRARIES: &[&str] = &[
     "types",
+    "allocator",
     "erasure",
     "hashing",
     "runtime",
@@ -135,6 +137,7 @@ const LIBRARIES: &[&str] = &[
 
 const SIMULATED: &[&str] = &[
     "types",
+    "allocator",
     "erasure",
     "hashing",
     "runtime",
@@ -152,6 +155,7 @@ const SIMULATED: &[&str] = &[
 
 const WHOLE: &[&str] = &[
     "types",
+    "allocator",
     "runtime",
     "placement",
     "proto",

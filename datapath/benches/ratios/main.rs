@@ -29,7 +29,7 @@ use store::Checksum;
 
 /// As the server does, so that buffers cost what they cost there.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 const ROUNDS: usize = 7;
 /// Requests at the same time.

@@ -32,7 +32,7 @@ use std::{
 
 /// As the server does, so that memory costs what it costs there.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 /// In the order they are printed.
 const LINES: &[Line] = &[

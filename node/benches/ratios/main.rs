@@ -17,7 +17,7 @@ use std::process::ExitCode;
 
 /// As the server has it: a node runs in this process too.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 const ROUNDS: usize = 5;
 const CLIENTS: usize = 32;

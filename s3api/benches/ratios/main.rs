@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 /// As the server does.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 const SMALL: u64 = 4 << 10;
 const LARGE: u64 = 64 << 20;

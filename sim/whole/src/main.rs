@@ -24,7 +24,7 @@ use ashlar_sim_whole::{
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 /// Times of trouble in a run.
 const ROUNDS: usize = 3;

@@ -23,7 +23,7 @@ use std::{process::ExitCode, time::Duration};
 
 /// As the server does, so that buffers cost what they cost there.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ashlar_allocator::Allocator = ashlar_allocator::Allocator;
 
 /// How long and how much.
 #[derive(Clone, Copy, Debug)]
