@@ -1,6 +1,11 @@
-"""The requests of `bench/race` by curl: a failure never counts as a fast transfer."""
+"""`bench/race` never counts a failure as a measurement."""
+
+import json
+import subprocess
+import sys
 
 import pytest
+from harness import ROOT
 from harness.dev import running_dev
 from harness.tools import tool
 
@@ -31,3 +36,17 @@ def test_only_whole_successful_transfers_are_measured(ashlar, folder, monkeypatc
         assert dev.s3().list_objects_v2(Bucket="race")["KeyCount"] == 0
         with pytest.raises(SystemExit, match="status 404"):
             curl.transfer(urls, 100, 1)
+
+
+def test_a_round_in_which_one_store_fails_is_left_out_for_all(ashlar, folder):
+    for name in ("curl", "ip", "unshare"):
+        tool(name)
+    command = [sys.executable, "-B", ROOT / "bench/race", "--program", ashlar, "--dir", folder, "--json"]
+    command += ["--only", "4 KiB GET, 64", "--rounds", "1", "--seconds", "1", "--peer", "minio=false"]
+    race = subprocess.run(command, capture_output=True, text=True, check=False, timeout=300)
+    assert race.returncode == 1, race.stderr
+    assert "4 KiB GET, 64: ashlar " in race.stderr, race.stderr
+    assert "minio has failed: node " in race.stderr, race.stderr
+    assert "1 of 1 rounds are left out" in race.stderr
+    assert [store["results"] for store in json.loads(race.stdout)] == [{}, {}]
+    assert not list(folder.glob("ashlar-race-*"))
