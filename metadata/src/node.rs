@@ -58,10 +58,10 @@ use ashlar_runtime::{
 use ashlar_types::{ClusterId, FEATURE_LEVEL, GroupId, MapEpoch, NodeId, ReplicaId};
 use futures_util::future::BoxFuture;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     io,
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 use tokio::sync::watch;
@@ -199,8 +199,8 @@ pub struct MetadataNode {
     replicas: Opaque<ReadMostly<BTreeMap<GroupId, Arc<Replica>>>>,
     /// Replicas that are here and cannot be open.
     closed: Mutex<BTreeMap<GroupId, Closed>>,
-    /// Groups whose tables are being replaced now.
-    reinstalling: Mutex<BTreeSet<GroupId>>,
+    /// Groups whose tables are being replaced now, with the old tables while those are open.
+    reinstalling: Mutex<BTreeMap<GroupId, Weak<StateMachine>>>,
     jobs: TaskSet,
     /// One change of the set of replicas at a time.
     changing: tokio::sync::Mutex<()>,

@@ -65,6 +65,19 @@ def test_replicas_with_different_damage_repair_each_other(ashlar):
         cluster.cli("backup", "metadata", cluster.folder / "backup")
 
 
+def test_replicas_that_an_append_stops_still_repair_their_source(ashlar):
+    with Cluster(ashlar) as cluster:
+        s3 = fill(cluster)
+        for node, number in zip(cluster.nodes, (1, 0, 0), strict=True):
+            damage(node, number)
+        s3.put_object(Bucket="small", Key="key-0", Body=b"tail", WriteOffsetBytes=len(BODIES[0]))
+        for node in cluster.nodes[1:]:
+            wait_for_log(node, "replaced the tables of a metadata replica")
+        for number in range(3):
+            check(cluster.s3(node=number), range(1, 30))
+        assert s3.get_object(Bucket="small", Key="key-0")["Body"].read() == BODIES[0] + b"tail"
+
+
 def test_a_single_node_loses_only_the_damaged_object(ashlar):
     with Cluster(ashlar, nodes=1, drives=4) as cluster:
         s3 = fill(cluster)

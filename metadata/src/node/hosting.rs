@@ -110,6 +110,10 @@ impl MetadataNode {
         if known.or(closed).is_some_and(|known| known.incarnation >= id.incarnation) {
             return Ok(());
         }
+        // A reinstall of the older incarnation still uses the directory. The next pass comes before its next attempt.
+        if lock(&self.reinstalling).contains_key(&group) {
+            return Ok(());
+        }
         let lost = || {
             lock(&self.closed).insert(group, Closed::new(id, Condition::Damaged));
             Err(ReplicaError::Lost)

@@ -207,7 +207,7 @@ async fn retire_unlisted(node: &Arc<MetadataNode>, map: &ClusterMap, me: NodeId)
     let closed = lock(&node.closed).iter().map(|(group, closed)| (*group, closed.id)).collect::<Vec<_>>();
     for (id, replica) in open.into_iter().chain(closed) {
         let is_listed = map.hosted_group(id).is_some_and(|group| listed(group, me).is_some());
-        if is_listed || lock(&node.reinstalling).contains(&id) {
+        if is_listed || lock(&node.reinstalling).contains_key(&id) {
             continue;
         }
         if !map.is_group_dropped(id) && !has_left(node, map, id, replica).await {

@@ -5,6 +5,7 @@
 //! ```
 //! The mark is durable before the tables are touched and is removed once the new ones are durable, so a crash
 //! in between restarts the reinstall. Meanwhile the replica neither votes nor responds, as if it were down.
+//! It only still provides its small objects for repairs: a source cannot send its tables while one of its own is damaged.
 
 use super::{Closed, MetadataNode, chain, files};
 use crate::raft::{
@@ -17,13 +18,19 @@ use ashlar_proto::metadata::{FetchRequest, SnapshotPiece, metadata_service_clien
 use ashlar_rpc::{MAX_MESSAGE_BYTES, Target, call_timeout, request};
 use ashlar_runtime::{ClockExt, Pool, RngExt, sync::lock};
 use ashlar_types::{GroupId, NodeId, ReplicaId};
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tonic::Status;
 
 /// A source that sends nothing for so long is given up.
 const STALL: Duration = Duration::from_secs(30);
 /// Before the next source is asked.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Between two checks whether repairs still read the old tables.
+const READERS_POLL: Duration = Duration::from_millis(10);
 /// The source's own limit for the whole transfer.
 const FETCH_LIMIT: Duration = Duration::from_secs(24 * 3600);
 
@@ -59,9 +66,10 @@ pub(super) async fn begin(
 ) -> bool {
     {
         let mut going_on = lock(&node.reinstalling);
-        if !going_on.insert(group) {
+        if going_on.contains_key(&group) {
             return false;
         }
+        going_on.insert(group, Weak::new());
     }
     let begun = close(node, group, id).await;
     if !begun {
@@ -84,7 +92,8 @@ pub(super) async fn begin(
 }
 
 async fn replace_or_pause(node: &Arc<MetadataNode>, group: GroupId, id: ReplicaId, from: Option<NodeId>) {
-    match replace(node, group, id, from).await {
+    let mut old = open_old(node, group).await;
+    match replace(node, group, id, from, &mut old).await {
         Ok(from) => tracing::warn!(%group, %from, "replaced the tables of a metadata replica"),
         Err(error) => {
             tracing::error!(
@@ -93,8 +102,29 @@ async fn replace_or_pause(node: &Arc<MetadataNode>, group: GroupId, id: ReplicaI
                 "cannot replace the tables of a metadata replica; retrying"
             );
             node.shared.env.clock.sleep(PAUSE).await;
+            close_old(node, group, old).await;
         }
     }
+}
+
+/// Opens the tables that will be replaced, if they can be opened, and offers them for repairs until they are dropped.
+async fn open_old(node: &MetadataNode, group: GroupId) -> Option<Arc<StateMachine>> {
+    let (open_kv, dir) = (Arc::clone(&node.shared.open_kv), files::dir(&node.config.dir, group));
+    let opening = node.shared.apply_pool.run(move || StateMachine::open(group, open_kv(&dir.join("kv"))?));
+    let state = Arc::new(opening.await.ok()?.ok()?);
+    lock(&node.reinstalling).insert(group, Arc::downgrade(&state));
+    Some(state)
+}
+
+/// Waits for the repairs that still read the old tables, and closes them.
+async fn close_old(node: &MetadataNode, group: GroupId, old: Option<Arc<StateMachine>>) {
+    lock(&node.reinstalling).insert(group, Weak::new());
+    let Some(old) = old else { return };
+    while Arc::strong_count(&old) > 1 {
+        node.shared.env.clock.sleep(READERS_POLL).await;
+    }
+    // An error means that the node is shutting down.
+    let _ = node.shared.apply_pool.run(move || drop(old)).await;
 }
 
 /// Marks the tables and closes the replica, if it is the one that is meant.
@@ -126,11 +156,13 @@ async fn replace(
     group: GroupId,
     id: ReplicaId,
     from: Option<NodeId>,
+    old: &mut Option<Arc<StateMachine>>,
 ) -> Result<NodeId, ReinstallError> {
     let from = from.or_else(|| other_voter(node, group)).ok_or(ReinstallError::NoSource)?;
     let dir = files::dir(&node.config.dir, group);
     let spool = fetch(node, group, id, from, &dir).await?;
     let (env, open_kv) = (node.shared.env.clone(), Arc::clone(&node.shared.open_kv));
+    close_old(node, group, old.take()).await;
     let installing = move || -> Result<(), ReinstallError> {
         let kv_dir = dir.join("kv");
         let open = || -> Result<_, StateError> { StateMachine::open(group, (open_kv)(&kv_dir)?) };

@@ -1,6 +1,6 @@
 //! Repairs the damaged small objects of a replica with copies from other replicas, while it keeps serving.
 //!
-//! The store verifies each copy by its digest. So the other replica may lag or be a learner, and no quorum is needed.
+//! The store verifies each copy by its digest. So the other replica may lag, be a learner or be reinstalling, and no quorum is needed.
 
 use super::{
     MetadataNode,
@@ -8,6 +8,7 @@ use super::{
 };
 use crate::raft::replica::Replica;
 use ashlar_placement::{ClusterMap, Group};
+use ashlar_runtime::sync::lock;
 use ashlar_types::GroupId;
 use bytes::Bytes;
 use std::time::Duration;
@@ -40,7 +41,8 @@ pub(super) async fn repair(node: &MetadataNode, map: &ClusterMap, group: &Group,
 
 /// The rows among `keys` that this node can read.
 pub(super) async fn read(node: &MetadataNode, group: GroupId, keys: Vec<Bytes>) -> Answer {
-    let Some(state) = node.replica(group).map(|replica| replica.state_shared()) else {
+    let replaced = || lock(&node.reinstalling).get(&group)?.upgrade();
+    let Some(state) = node.replica(group).map(|replica| replica.state_shared()).or_else(replaced) else {
         return Answer::NotHere;
     };
     let reading = node.shared.query_pool.run(move || {

@@ -21,7 +21,9 @@ use ashlar_catalog::{
     encoding::{decode, encode},
     planted::{Plant, planted},
     query::{Answer, Query},
+    state::StateError,
 };
+use ashlar_kv::KvError;
 use ashlar_rpc::Peers;
 use ashlar_runtime::{ClockExt, Env, RngExt, TaskHandle, sync::lock};
 use ashlar_types::{Feature, GroupId, ReplicaId};
@@ -232,6 +234,10 @@ impl Replica {
         let (state, query) = (Arc::clone(&self.state), query.clone());
         match pool.run(move || state.query(&query)).await {
             Ok(Ok(answer)) => Ok(answer),
+            // The store logs each damaged object once.
+            Ok(Err(StateError::Kv(KvError::DamagedValues { .. }))) => {
+                Err(Refused::Unknown("a small object is damaged"))
+            }
             Ok(Err(error)) => {
                 tracing::error!(
                     group = %self.group,
