@@ -258,6 +258,13 @@ impl Drive {
             }
             None => self.payload(entry, offset, wanted, access).map_err(|fault| match fault {
                 ReadFault::BadRecord => ReadFault::BadUnit(units.start),
+                // The units before the end of a truncated file are intact.
+                ReadFault::Io(_, error)
+                    if error.kind() == io::ErrorKind::UnexpectedEof && units.len() > 1 =>
+                {
+                    let is_bad = |unit: &u32| self.units_of(record, entry, *unit..*unit + 1, access).is_err();
+                    ReadFault::BadUnit(units.clone().find(is_bad).unwrap_or(units.start))
+                }
                 ReadFault::Cold | ReadFault::BadUnit(_) | ReadFault::NoSuchUnit(_) | ReadFault::Io(..) => {
                     fault
                 }

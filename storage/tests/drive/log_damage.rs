@@ -364,3 +364,13 @@ async fn without_checkpoints_the_index_is_made_from_the_log() {
         check_two(&store, damage).await;
     }
 }
+
+#[tokio::test]
+async fn a_truncated_file_fails_no_unit_before_its_end() {
+    let drive = SimDrive::new(1 << 20);
+    let store = drive.open().await;
+    put(&store, shard_id(1), &units(1, &[64 << 10; 8])).await.unwrap();
+    drive.names("extents").iter().for_each(|name| drive.truncate(name, BLOCK + 5 * (64 << 10)));
+    let error = store.read(shard_id(1), 0..8).await.unwrap_err();
+    assert!(matches!(error, StoreError::Corrupt { unit: 5 }), "{error}");
+}
