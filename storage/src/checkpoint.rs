@@ -127,8 +127,6 @@ fn header(drive: &Drive, tables: &Tables, number: u64) -> CheckpointHeader {
             Use::Sealed => SegmentState::Sealed,
             Use::Spare | Use::Junk => return None,
         };
-        // A segment whose shards are still being written may be sealed, but is not done.
-        let state = if segment.pending > 0 { SegmentState::Open } else { state };
         let (kind, epoch, written) = (segment.kind, segment.epoch, segment.written);
         Some(SegmentRow { id: *id, epoch, kind, state, written })
     };

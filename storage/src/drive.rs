@@ -30,7 +30,12 @@ use ashlar_types::{
     ShardId,
     limits::{GIB, KIB, MIB},
 };
-use std::{collections::BTreeSet, fmt::Debug, io, sync::OnceLock};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Debug,
+    io,
+    sync::OnceLock,
+};
 
 /// New shards are refused when this share of the capacity is used: what is left keeps compaction cheap.
 const WATERMARK_PERCENT: u64 = 95;
@@ -411,9 +416,12 @@ impl Drive {
             using: Use::Spare,
             written: BLOCK,
             live: 0,
-            pending: 0,
+            pending: BTreeMap::new(),
+            pending_bytes: 0,
+            is_punching: false,
             end_record: u64::MAX,
             allocated: self.segment_bytes,
+            returned: 0,
             sealed_durably: false,
             searched_dead: 0,
             dead_before: 0,

@@ -107,7 +107,10 @@ fn split(claim: &mut Claim, len: u64) -> (Arc<SegmentFile>, Option<Claim>) {
     claim.extent.len = len;
     let file = claim.drive.change_tables(|tables| {
         let segment = tables.segments.get_mut(&whole.segment).expect("a claim keeps its segment");
-        segment.pending += u32::from(left_len > 0);
+        if left_len > 0 {
+            segment.pending.insert(whole.offset, whole.offset + taken);
+            segment.pending.insert(whole.offset + taken, whole.offset + whole.len);
+        }
         Arc::clone(&segment.file)
     });
     let extent = Extent { offset: whole.offset + taken, len: left_len, ..whole };
@@ -154,7 +157,8 @@ fn reserve(tables: &mut Tables, len: u64, spare_bytes: u64, segment_bytes: u64) 
     }
     let (offset, end) = (segment.written, end + spare_bytes.min(segment_bytes - end) / BLOCK * BLOCK);
     segment.written = end;
-    segment.pending += 1;
+    segment.pending.insert(offset, end);
+    segment.pending_bytes += end - offset;
     Some(Extent { segment: id, epoch: segment.epoch, offset, len: end - offset })
 }
 

@@ -50,7 +50,7 @@ pub(crate) struct Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         // No batch follows a write that was given up.
-        if self.drive.change_tables(|tables: &mut Tables| tables.end_claim(self.extent.segment)) {
+        if self.drive.change_tables(|tables: &mut Tables| tables.end_claim(&self.extent)) {
             self.drive.wakeup.notice();
         }
     }

@@ -116,7 +116,7 @@ fn recycle(drive: &Drive, reclaimed: &mut Reclaimed) -> Result<(), StoreError> {
 }
 
 fn is_empty(segment: &Segment) -> bool {
-    segment.using == Use::Sealed && segment.live == 0 && segment.pending == 0
+    segment.using == Use::Sealed && segment.live == 0 && segment.pending.is_empty() && !segment.is_punching
 }
 
 /// Whether a checkpoint would read the log from this segment on.
@@ -138,7 +138,7 @@ fn log_waits_for_checkpoint(drive: &Drive) -> bool {
 fn is_victim(segment: &Segment, short: bool) -> bool {
     let used = segment.written.saturating_sub(BLOCK);
     let worth = if short { segment.live < used - used / 8 } else { segment.live < used / 2 };
-    segment.using == Use::Sealed && segment.pending == 0 && segment.live > 0 && !segment.stuck && worth
+    segment.using == Use::Sealed && segment.pending.is_empty() && segment.live > 0 && !segment.stuck && worth
 }
 
 /// Segments to empty, those with the least in them first. Without room for extents, the log's come first.
@@ -332,31 +332,59 @@ fn leave_alone(
 }
 
 /// Punches dead runs out of sealed segments. One in which shards still die is left alone unless space is short: it may soon be
-/// empty, and is used again only without holes.
+/// empty, and is used again only without holes. So is one that a slow upload pins.
 fn punch(drive: &Drive, reclaimed: &mut Reclaimed) -> Result<(), StoreError> {
-    let keep_from = locked(&drive.checkpoints).older_from;
     let short = drive.is_short();
+    let needs_checkpoint = |segment: &Segment| !segment.sealed_durably && segment.is_pinned();
+    if short && drive.read_tables(|tables| tables.segments.values().any(needs_checkpoint)) {
+        match checkpoint::write(drive) {
+            Ok(()) | Err(StoreError::Full) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    let keep_from = locked(&drive.checkpoints).older_from;
     let candidate = |segment: &Segment| {
         let share = if segment.kind == SegmentKind::Log { segment.written / SEARCH_SHARE } else { 0 };
         segment.using == Use::Sealed
             && segment.sealed_durably
-            && segment.pending == 0
-            && segment.live > 0
+            && if segment.pending.is_empty() { segment.live > 0 } else { short && segment.is_pinned() }
             && !is_needed(segment, keep_from)
-            && segment.dead() >= segment.searched_dead + HOLE_MIN.max(share)
+            && unclaimed(segment) >= segment.searched_dead + HOLE_MIN.max(share)
             && (short || segment.dead() == segment.dead_before)
     };
     let candidates: BTreeMap<SegmentId, Segment> = drive.change_tables(|tables| {
         let chosen = tables.segments.iter().filter(|(_, segment)| candidate(segment)).take(SEARCHED_MAX);
-        let chosen = chosen.map(|(id, segment)| (*id, segment.clone())).collect();
-        tables.segments.values_mut().for_each(|segment| segment.dead_before = segment.dead());
+        let chosen: BTreeMap<_, _> = chosen.map(|(id, segment)| (*id, segment.clone())).collect();
+        for (id, segment) in &mut tables.segments {
+            (segment.dead_before, segment.is_punching) = (segment.dead(), chosen.contains_key(id));
+        }
         chosen
     });
     if candidates.is_empty() {
         return Ok(());
     }
-    let mut live: BTreeMap<SegmentId, LiveBlocks> =
-        candidates.iter().map(|(id, segment)| (*id, LiveBlocks::new(segment.written))).collect();
+    let punched = punch_all(drive, candidates, reclaimed);
+    drive
+        .change_tables(|tables| tables.segments.values_mut().for_each(|segment| segment.is_punching = false));
+    punched
+}
+
+fn unclaimed(segment: &Segment) -> u64 {
+    segment.dead().saturating_sub(segment.pending_bytes)
+}
+
+fn punch_all(
+    drive: &Drive,
+    candidates: BTreeMap<SegmentId, Segment>,
+    reclaimed: &mut Reclaimed,
+) -> Result<(), StoreError> {
+    // Claims come before holders, because a claim ends only after its shard is in the index.
+    let claimed = |segment: &Segment| {
+        let mut blocks = LiveBlocks::new(segment.written);
+        segment.pending.iter().for_each(|(start, end)| blocks.add(&(*start..*end)));
+        blocks
+    };
+    let mut live: BTreeMap<_, _> = candidates.iter().map(|(id, segment)| (*id, claimed(segment))).collect();
     drive.for_each_holder(&candidates.keys().copied().collect(), |holders| {
         for Holder { segment, range, .. } in holders {
             live.entry(segment).and_modify(|blocks| blocks.add(&range));
@@ -377,7 +405,10 @@ fn punch(drive: &Drive, reclaimed: &mut Reclaimed) -> Result<(), StoreError> {
         drive.change_segments(|tables| {
             if let Some(now) = tables.segments.get_mut(&id) {
                 now.allocated = allocated;
-                now.searched_dead = segment.dead();
+                if segment.is_pinned() {
+                    now.returned = live.dead_runs().map(|hole| hole.end - hole.start).sum();
+                }
+                now.searched_dead = unclaimed(&segment);
             }
         });
         if holes_left == 0 {

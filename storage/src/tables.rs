@@ -35,12 +35,18 @@ pub(crate) struct Segment {
     /// Bytes from the start of the segment that its present use has taken.
     pub(crate) written: u64,
     pub(crate) live: u64,
-    /// Pieces of shards that are being written and have no record yet.
-    pub(crate) pending: u32,
+    /// Start and end of the pieces of shards that are being written and have no record yet.
+    pub(crate) pending: BTreeMap<u64, u64>,
+    /// Their sum, which is part of the dead bytes.
+    pub(crate) pending_bytes: u64,
+    /// Holes are being punched, so it must not be reused even if it becomes empty.
+    pub(crate) is_punching: bool,
     /// Number after the last record of a sealed log segment.
     pub(crate) end_record: u64,
     /// Bytes the file takes on the device; less than the segment's length once it has holes.
     pub(crate) allocated: u64,
+    /// Bytes of holes that were punched because it could not be emptied. They no longer count as used.
+    pub(crate) returned: u64,
     /// A durable checkpoint says that it is sealed.
     pub(crate) sealed_durably: bool,
     /// Dead bytes when it was last searched for runs to punch.
@@ -57,6 +63,13 @@ impl Segment {
             Use::Open | Use::Sealed => self.written.saturating_sub(BLOCK).saturating_sub(self.live),
             Use::Spare | Use::Junk => 0,
         }
+    }
+
+    /// Whether it is mostly dead, and cannot be emptied only because a shard in it is still being written.
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.using == Use::Sealed
+            && !self.pending.is_empty()
+            && self.live + self.pending_bytes < self.written / 2
     }
 }
 
@@ -230,6 +243,7 @@ impl Tables {
         spare.written = BLOCK;
         spare.end_record = u64::MAX;
         spare.sealed_durably = false;
+        spare.returned = 0;
         spare.searched_dead = 0;
         spare.dead_before = 0;
         spare.stuck = false;
@@ -257,10 +271,10 @@ impl Tables {
     }
 
     /// A piece in the segment has got its record, or never will. Returns whether that released anything.
-    pub(crate) fn end_claim(&mut self, id: SegmentId) -> bool {
-        let Some(segment) = self.segments.get_mut(&id) else { return false };
-        segment.pending = segment.pending.saturating_sub(1);
-        self.release_segment(id)
+    pub(crate) fn end_claim(&mut self, extent: &Extent) -> bool {
+        let Some(segment) = self.segments.get_mut(&extent.segment) else { return false };
+        segment.pending_bytes -= segment.pending.remove(&extent.offset).map_or(0, |end| end - extent.offset);
+        self.release_segment(extent.segment)
     }
 
     /// Seals the open extent segment, which has no room for the next piece.
@@ -272,8 +286,10 @@ impl Tables {
 
     /// Counts the dead bytes of a segment as released if reclaiming may work on it now. Returns whether there were any.
     fn release_segment(&mut self, id: SegmentId) -> bool {
-        let is_ready =
-            |segment: &&Segment| segment.pending == 0 && (segment.using == Use::Sealed || segment.live == 0);
+        let is_ready = |segment: &&Segment| {
+            segment.is_pinned()
+                || segment.pending.is_empty() && (segment.using == Use::Sealed || segment.live == 0)
+        };
         let dead = self.segments.get(&id).filter(is_ready).map_or(0, Segment::dead);
         self.released = self.released.wrapping_add(dead);
         dead > 0
@@ -284,7 +300,7 @@ impl Tables {
     pub(crate) fn seal_dead_extents(&mut self) {
         let Some(id) = self.open_extents else { return };
         let Some(segment) = self.segments.get_mut(&id) else { return };
-        if segment.written > BLOCK && segment.live == 0 && segment.pending == 0 {
+        if segment.written > BLOCK && segment.live == 0 && segment.pending.is_empty() {
             segment.using = Use::Sealed;
             self.open_extents = None;
         }
@@ -307,7 +323,9 @@ impl Tables {
         for (id, segment) in &self.segments {
             totals.allocated += segment.allocated;
             match segment.using {
-                Use::Sealed => totals.sealed_bytes += segment.written.saturating_sub(BLOCK),
+                Use::Sealed => {
+                    totals.sealed_bytes += segment.written.saturating_sub(BLOCK + segment.returned)
+                }
                 Use::Spare if segment.kind == SegmentKind::Log => totals.log_spares += 1,
                 Use::Spare => totals.extent_spares += 1,
                 Use::Open => {

@@ -460,3 +460,39 @@ async fn usage_adds_up_while_the_log_changes_its_segment() {
     drive.disk.faults().clear();
     let _ = drive.disk.clone().with_delay(drop);
 }
+
+#[tokio::test]
+async fn a_stalled_writer_keeps_only_its_own_pieces_of_a_full_drive() {
+    let drive = SimDrive::new(1 << 20).with_capacity(12 << 20);
+    let store = drive.open().await;
+    let mut writer = store.put(super::fixture::meta(shard_id(255))).await.unwrap();
+    let (mut slow, mut others) = (Vec::new(), Vec::new());
+    // Every segment gets pieces of the slow shard.
+    for number in 0..255 {
+        match put(&store, shard_id(number), &units(number.into(), &[64 << 10; 4])).await {
+            Ok(()) => others.push(shard_id(number)),
+            Err(error) => {
+                assert!(matches!(error, StoreError::Full), "{error}");
+                break;
+            }
+        }
+        if store.usage().free > 64 << 10 {
+            slow.push(unit(1000 + u64::from(number), 4096));
+            writer.append(slow.last().unwrap().clone()).await.unwrap();
+            writer.rest().await.unwrap();
+        }
+    }
+    delete(&store, others).await;
+    let before = store.usage();
+    store.reclaim().await.unwrap();
+    let after = store.usage();
+    assert!(after.used < before.used / 4 && after.free > before.used / 2, "{before:?}, then {after:?}");
+
+    writer.commit().await.unwrap();
+    let model = Model::from([(255, slow)]);
+    check(&store, &model).await;
+    check(&drive.killed().open().await, &model).await;
+    store.reclaim().await.unwrap();
+    check(&store, &model).await;
+    check_allocated(&drive);
+}
