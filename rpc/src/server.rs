@@ -148,13 +148,18 @@ async fn serve_connection(host: Host, connection: Box<dyn Connection>, peer: Soc
 fn http2_settings(tasks: Tasks, proven: Proven) -> http2::Builder<TaskExecutor> {
     let mut settings = http2::Builder::new(TaskExecutor(tasks));
     let windows = match proven {
-        Proven::NoCertificate => WINDOWS,
+        Proven::NoCertificate => {
+            settings.max_concurrent_streams(CONCURRENT_STREAMS);
+            WINDOWS
+        }
         Proven::Plain | Proven::Node(..) => {
             // A gateway cancels hundreds of calls at once when its clients leave. h2 would take more than 20 for an attack,
             // and close the connection with all other calls on it.
             settings
-                .max_pending_accept_reset_streams(CONCURRENT_STREAMS as usize)
-                .max_local_error_reset_streams(None);
+                .max_pending_accept_reset_streams(usize::MAX)
+                .max_local_error_reset_streams(None)
+                // Each slow upload keeps streams open. Their gateway divides its requests among tenants, which a limit here would not.
+                .max_concurrent_streams(None);
             MEMBER_WINDOWS
         }
     };
@@ -165,8 +170,7 @@ fn http2_settings(tasks: Tasks, proven: Proven) -> http2::Builder<TaskExecutor> 
         .initial_stream_window_size(windows.stream_bytes)
         .initial_connection_window_size(windows.connection_bytes)
         .keep_alive_interval(KEEP_ALIVE_INTERVAL)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .max_concurrent_streams(CONCURRENT_STREAMS);
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
     settings
 }
 

@@ -52,7 +52,7 @@ pub(crate) const TLS_QUEUE_BYTES: usize = 272 * 1024;
 /// connection.
 pub(crate) const BULK_CONNECTIONS: u8 = 2;
 
-/// Calls in flight on one connection before the peer has to wait.
+/// Calls in flight on one connection: the small calls of a node, or all calls of a client without a certificate.
 pub(crate) const CONCURRENT_STREAMS: u32 = 4096;
 
 /// How long a server that shuts down waits for calls in flight.

@@ -10,6 +10,7 @@ use ashlar_rpc::{Caller, Class, Peers, Routes, RpcIdentity, bind, call_timeout, 
 use ashlar_runtime::Env;
 use ashlar_types::{ClusterId, NodeId};
 use bytes::Bytes;
+use futures_util::future::join_all;
 use std::time::Duration;
 use tonic::{Code, Request, Response, Status};
 
@@ -136,4 +137,23 @@ async fn node_to_node_calls_stay_on_the_loopback_without_tls() {
     assert!(refused.to_string().contains("unencrypted RPC"), "{refused}");
     assert!(bind(&env, "[::1]:0").await.is_ok());
     assert!(bind(&env, "localhost:0").await.is_ok());
+}
+
+#[tokio::test]
+async fn thousands_of_open_calls_of_a_node_do_not_block_its_next() {
+    let env = Env::real();
+    let server = start(&env, members(), RpcIdentity::of(OURS, NodeId(1))).await;
+    let peers = Peers::new(env, RpcIdentity::of(OURS, NodeId(2)));
+    let next = || echo(&peers, &server.address, Class::Bulk(0), Bytes::new());
+    next().await.unwrap();
+    let open = join_all((0..5000).map(|_| {
+        let mut client = JoinServiceClient::new(peers.service(&server.address, Class::Bulk(0)));
+        async move { client.join(message(NEVER, Bytes::new())).await }
+    }));
+    // The second call is behind all of them.
+    tokio::select! {
+        biased;
+        _ = tokio::task::unconstrained(open) => panic!("they are never answered"),
+        answered = async { next().await.and(next().await) } => drop(answered.unwrap()),
+    }
 }
