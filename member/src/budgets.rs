@@ -49,7 +49,7 @@ impl Budgets {
         Self {
             requests: Memory {
                 writes: ByteBudget::new(payload / 8).divided(Pool::Writes),
-                gathering: ByteBudget::new(payload / 10),
+                gathering: ByteBudget::new(payload / 10).divided(Pool::Gathering),
                 reads: ByteBudget::new(payload / 12).divided(Pool::Reads),
                 slow_reads: ByteBudget::new(payload / 24),
                 slow_fetches: ByteBudget::new(payload / 60).divided(Pool::SlowFetches),

@@ -48,6 +48,7 @@ pub enum Pool {
     Connections,
     WebsiteConnections,
     Writes,
+    Gathering,
     Reads,
     SlowFetches,
 }

@@ -4,10 +4,13 @@ use crate::{
     cluster::WATCHDOG,
     world::{Choice, World, body, ms, payload, profile, put, while_time_passes, world, world_of},
 };
-use ashlar_runtime::Clock;
+use ashlar_runtime::{
+    Clock,
+    request::{self, Request},
+};
 use ashlar_types::{BodyFrame, DriveId, ObjectError, service::Selection};
 use futures_util::{StreamExt, future::join_all, stream};
-use std::pin::pin;
+use std::{pin::pin, sync::Arc};
 
 /// Six units of 1 KiB.
 const ROW: u64 = 6 * 1024;
@@ -167,4 +170,30 @@ async fn units_go_to_a_drive_in_bursts_and_none_waits_for_a_silent_client() {
     tokio::join!(write, client).0.unwrap();
     assert_eq!(world.drives.appended(drive), 7);
     assert_eq!(world.read("k").await.unwrap(), bytes);
+}
+
+#[tokio::test]
+async fn a_stalled_upload_loses_its_row_only_when_the_rows_are_nearly_used_up() {
+    let world = World::new(Choice { memory: 16 * ROW, ..Choice::of(profile(4, 2, 20, 0)) });
+    let _gathering = world.gathering.try_reserve(world.gathering.limit()).unwrap();
+    let sent = stream::iter([Ok(BodyFrame::Data(world.bytes(1000)))]).chain(stream::pending());
+    let of_tenant = Request::new(world.clock.clone());
+    let shares = [Arc::default(), Arc::default()];
+    ashlar_runtime::share::divide(&shares, 1, ms(0));
+    of_tenant.join(&shares[0]);
+    let stalled = world.store.put_object(put("k", payload(Box::pin(sent), Some(100_000))));
+    let mut stalled = Box::pin(request::scope(Some(of_tenant), stalled));
+    let mut others = world.memory.try_reserve(11 * ROW).unwrap();
+    let patient = async {
+        tokio::select! {
+            ended = &mut stalled => panic!("{ended:?}"),
+            () = world.clock.sleep(ms(10_000)) => {}
+        }
+    };
+    while_time_passes(&world, ms(100), patient).await;
+
+    others.join(world.memory.try_reserve(world.memory.available()).unwrap());
+    let refused = tokio::time::timeout(WATCHDOG, while_time_passes(&world, ms(100), stalled)).await;
+    assert!(matches!(refused, Ok(Err(ObjectError::SlowDown(_)))), "{refused:?}");
+    assert_eq!(world.memory.available(), ROW);
 }
