@@ -22,6 +22,7 @@ use crate::{
     service::S3Service,
 };
 use ashlar_runtime::{ClockExt, Connection, Listener, TaskSet};
+use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
 use opening::{Opened, Version};
 use places::{ConnectionPermit, ConnectionPermits};
@@ -43,6 +44,8 @@ use tracing::{debug, error, info, warn};
 const HEAD_LEN_MAX: usize = 64 << 10;
 /// The unsent bytes that the kernel buffers for a client. By default a stalled download would hold about 4 MiB.
 const UNSENT_MAX: u32 = 256 << 10;
+/// The longest frame of an object's bytes.
+const UNIT_LEN_MAX: usize = 64 << 10;
 /// How long to wait when the system has no file descriptors left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// A client that has just connected when the server stops has so long to bring the request that it connected for.
@@ -214,6 +217,12 @@ impl S3Service {
     }
 }
 
+/// A frame for a client that may stall. A unit of an object is copied, because it would keep its whole read buffer alive.
+/// Longer frames are documents, which keep their memory reserved.
+fn detached(data: Bytes) -> Bytes {
+    if data.len() <= UNIT_LEN_MAX { Bytes::copy_from_slice(&data) } else { data }
+}
+
 /// Ready when the server stops.
 async fn stopped(stopping: &mut watch::Receiver<bool>) {
     // An error means that the server is gone, which ends the wait as well.
@@ -223,6 +232,18 @@ async fn stopped(stopping: &mut watch::Receiver<bool>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::response_body::ResponseBody;
+
+    /// Takes the first frame of a response that begins with one unit of a larger buffer.
+    pub(super) async fn assert_keeps_no_read_buffer<B: http_body::Body<Data = Bytes> + Unpin>(
+        respond: impl FnOnce(ResponseBody) -> B,
+    ) {
+        let buffer = Bytes::from(vec![7; 256 << 10]);
+        let units = futures_util::stream::iter([Ok(buffer.slice(..64 << 10))]);
+        let mut body = respond(ResponseBody::unrecorded_stream(Box::pin(units)));
+        let frame = http_body_util::BodyExt::frame(&mut body).await;
+        assert!(matches!(frame, Some(Ok(_))) && buffer.is_unique());
+    }
 
     #[test]
     fn requests_carry_what_is_known_of_their_client() {

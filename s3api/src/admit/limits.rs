@@ -7,13 +7,19 @@ use crate::{
     error::{ErrorCode, S3Error, S3Result},
     incoming::Incoming,
     shared::Shared,
-    tenants::{Account, Kind, ticket::micros},
+    tenants::{
+        Account, Kind,
+        ticket::{SharedPlaces, micros},
+    },
 };
 use ashlar_runtime::{
+    Reservation,
     request::{self, Wait},
+    share::CONNECTION_BYTES,
     sync::lock,
 };
 use ashlar_types::{history::BucketRef, tenant::Limit};
+use http_body::Body;
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
@@ -61,12 +67,7 @@ impl Shared {
         let is_alone = !tenant.share.as_ref().is_some_and(|share| share.has_neighbours());
         ticket.charged.get_or_init(|| (tenant, bucket));
         // The place comes first: a request that waits for a rate occupies its connection too.
-        let held = ticket.connection.as_ref().and_then(|connection| lock(&connection.0).upgrade());
-        let place = match held {
-            Some(held) => held,
-            None => Arc::new(self.places.take(clock, is_alone, WAIT_MAX).await.ok_or_else(no_place)?),
-        };
-        ticket.connection.iter().for_each(|connection| *lock(&connection.0) = Arc::downgrade(&place));
+        let place = self.take_places(body, ticket.connection.as_ref(), is_alone).await?;
         for account in ticket.accounts() {
             for (limit, rate) in account.rates() {
                 let Some(value) = rate.limit() else { continue };
@@ -79,6 +80,31 @@ impl Shared {
         }
         ticket.place.get_or_init(|| place);
         Ok(())
+    }
+
+    /// The places of a request's connection, and the one that a further request on it takes for its response.
+    async fn take_places(
+        &self,
+        body: &Incoming,
+        connection: Option<&SharedPlaces>,
+        is_alone: bool,
+    ) -> S3Result<(Arc<Reservation>, Option<Reservation>)> {
+        let held = || lock(&connection?.held).upgrade();
+        // A body that waits unread would fill the connection's window, and block the admitted ones.
+        if let Some(held) = held().filter(|_| !body.is_end_stream()) {
+            return Ok((held, None));
+        }
+        // Enough for the connection, whose other requests may end meanwhile.
+        let count = connection.map_or(1, |connection| connection.count);
+        let mut own =
+            self.places.take(count, &*self.env.clock, is_alone, WAIT_MAX).await.ok_or_else(no_place)?;
+        if let Some(held) = held() {
+            own.shrink(CONNECTION_BYTES);
+            return Ok((held, Some(own)));
+        }
+        let own = Arc::new(own);
+        connection.iter().for_each(|connection| *lock(&connection.held) = Arc::downgrade(&own));
+        Ok((own, None))
     }
 }
 

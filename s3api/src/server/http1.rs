@@ -15,6 +15,7 @@ use super::{
 use crate::service::S3Service;
 use ashlar_runtime::{ClockExt, Connection};
 use hyper::{
+    StatusCode,
     body::Incoming,
     header::{self, HeaderValue},
     server::conn::http1,
@@ -40,7 +41,7 @@ const SECURE_BUFFER_LEN_MAX: usize = 128 << 10;
 /// User metadata of 2 KiB may come as hundreds of short headers.
 const HEADERS_MAX: usize = 512;
 /// A client that was answered before it had sent its request is left so long to read the answer before its connection
-/// may be closed for another client.
+/// may be closed for another client. This does not apply after 503: clients retry a reset connection just the same.
 const ANSWER_TIME: Duration = Duration::from_secs(10);
 
 /// Serves until the client is done, or the server stops and the request in flight had its time. `unread` is raised when
@@ -53,15 +54,17 @@ pub(super) async fn serve(
     place: &ConnectionPermit,
     stopping: &mut watch::Receiver<bool>,
 ) -> Result<(), hyper::Error> {
+    let is_shed = AtomicBool::new(false);
     loop {
-        let (left, quiet_since) = busy(&service, stream, client, &unread, place, stopping).await?;
+        let (left, quiet_since) = busy(&service, stream, client, &unread, &is_shed, place, stopping).await?;
         stream = left;
         let goes_on = match quiet_since {
             Some(since) => rests(&service, &mut stream, since, place, stopping).await,
             None => false,
         };
         if !goes_on {
-            close(&service, stream, place, stopping).await;
+            let answer_time = if is_shed.into_inner() { Duration::ZERO } else { ANSWER_TIME };
+            close(&service, stream, answer_time, place, stopping).await;
             return Ok(());
         }
     }
@@ -73,6 +76,7 @@ async fn busy(
     stream: ReadAhead<Box<dyn Connection>>,
     client: Client,
     unread: &Arc<AtomicBool>,
+    is_shed: &AtomicBool,
     place: &ConnectionPermit,
     stopping: &mut watch::Receiver<bool>,
 ) -> Result<(ReadAhead<Box<dyn Connection>>, Option<Duration>), hyper::Error> {
@@ -86,6 +90,7 @@ async fn busy(
             let mut response = service.handle(request).await;
             // The service closes a connection for this reason only.
             unread.fetch_or(response.headers().contains_key(header::CONNECTION), Ordering::Relaxed);
+            is_shed.store(response.status() == StatusCode::SERVICE_UNAVAILABLE, Ordering::Relaxed);
             if place.is_wanted() {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
@@ -157,11 +162,12 @@ async fn rests(
 async fn close(
     service: &S3Service,
     mut stream: ReadAhead<Box<dyn Connection>>,
+    answer_time: Duration,
     place: &ConnectionPermit,
     stopping: &mut watch::Receiver<bool>,
 ) {
     let clock = &service.shared.env.clock;
-    let resting = place.rest(clock.monotonic() + ANSWER_TIME);
+    let resting = place.rest(clock.monotonic() + answer_time);
     let time_is_over = async {
         stopped(stopping).await;
         clock.sleep(service.shared.config.connections.shutdown_time_max).await;

@@ -12,7 +12,7 @@ use super::{
     read_ahead::ReadAhead,
     stopped,
 };
-use crate::service::S3Service;
+use crate::{service::S3Service, tenants::ticket::SharedPlaces};
 use ashlar_runtime::{ClockExt, Connection, TaskSet, Tasks};
 use futures_util::FutureExt;
 use hyper::{body::Incoming, header, rt::Executor, server::conn::http2, service::service_fn};
@@ -70,8 +70,6 @@ const SHARES: [Share; 3] = [
 ];
 /// Between two pings, and for the answer to one: a client that vanished is noticed after both.
 const PING: Duration = Duration::from_secs(20);
-/// Between two looks at responses and idleness.
-const LOOK: Duration = Duration::from_secs(5);
 
 /// Serves until the client is done, nothing was asked for too long, or the server stops and requests in flight had their
 /// time.
@@ -87,11 +85,11 @@ pub(super) async fn serve(
     let [best, fair, least] = SHARES;
     let wide = |share: Share| place.places.widen(share.wide).map(|permit| (share, Some(permit)));
     let (share, _wide) = wide(best).or_else(|| wide(fair)).unwrap_or((least, None));
-    place.grow(share.further);
+    let count = u32::try_from(1 + place.grow(share.further)).expect("a share has few places");
+    let places = SharedPlaces { count, held: Arc::default() };
     let streams = Streams::new(Arc::clone(clock));
-    let shared_place = crate::tenants::ticket::SharedPlace::default();
     let requests = service_fn(|mut request: hyper::Request<Incoming>| {
-        request.extensions_mut().insert(shared_place.clone());
+        request.extensions_mut().insert(places.clone());
         let (service, stream) = (Arc::clone(&service), streams.begin());
         async move {
             client.mark(&mut request);
@@ -120,7 +118,7 @@ pub(super) async fn serve(
         tokio::select! {
             ended = connection.as_mut() => return ended,
             () = stop.as_mut() => break true,
-            () = clock.sleep(LOOK) => {
+            () = clock.sleep(REST_MIN) => {
                 streams.give_up(limits.write_idle_max);
                 let idle = streams.idle();
                 if idle >= limits.head_time_max {

@@ -157,12 +157,13 @@ pub(super) struct ConnectionPermit {
 }
 
 impl ConnectionPermit {
-    /// Takes so many further places for this connection, as far as they are free.
-    pub(super) fn grow(&self, further: usize) {
+    /// Takes so many further places for this connection, as far as they are free. Returns their number.
+    pub(super) fn grow(&self, further: usize) -> usize {
         let mut state = self.places.state();
         let further = further.min(self.places.open_max.saturating_sub(state.taken));
         state.taken += further;
         *lock(&self.held) += further;
+        further
     }
 
     /// Nothing is asked on the connection since then, until the answer is dropped.

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 #[derive(Debug)]
 pub(crate) struct Places {
     budget: ByteBudget,
-    /// Counts the requests that wait, and occupy connections meanwhile.
+    /// Counts the places that requests wait for, and occupy meanwhile.
     waiting: Semaphore,
     /// Set when a request's wait times out.
     stalled_until: Mutex<Duration>,
@@ -26,14 +26,16 @@ impl Places {
         }
     }
 
-    /// Waits for a place. Waiting requests leave half of the free connections open, unless a lone tenant makes progress.
+    /// Waits for places. Waiting requests leave half of the free connections open, unless a lone tenant makes progress.
     pub(crate) async fn take(
         &self,
+        count: u32,
         clock: &dyn Clock,
         is_alone: bool,
         wait_max: Duration,
     ) -> Option<Reservation> {
-        if let Ok(place) = self.budget.try_reserve(CONNECTION_BYTES) {
+        let bytes = u64::from(count) * CONNECTION_BYTES;
+        if let Ok(place) = self.budget.try_reserve(bytes) {
             return Some(place);
         }
         let waiting = (Semaphore::MAX_PERMITS - self.waiting.available_permits()) as u64;
@@ -41,8 +43,8 @@ impl Places {
         if is_crowded && (!is_alone || clock.monotonic() < *lock(&self.stalled_until)) {
             return None;
         }
-        let _waiting = self.waiting.try_acquire();
-        let waited = Box::pin(clock.timeout(wait_max, self.budget.reserve(CONNECTION_BYTES))).await;
+        let _waiting = self.waiting.try_acquire_many(count);
+        let waited = Box::pin(clock.timeout(wait_max, self.budget.reserve(bytes))).await;
         waited.inspect_err(|_| *lock(&self.stalled_until) = clock.monotonic() + 2 * wait_max).ok()?.ok()
     }
 }

@@ -22,9 +22,13 @@ pub(crate) enum Direction {
     Sent,
 }
 
-/// The one place that all requests of an HTTP/2 connection use; in their extensions.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct SharedPlace(pub(crate) Arc<Mutex<Weak<Reservation>>>);
+/// The places of an HTTP/2 connection, which also cover its uploads and one other request; in their extensions.
+#[derive(Clone, Debug)]
+pub(crate) struct SharedPlaces {
+    pub(crate) count: u32,
+    /// Charged to a tenant while any request runs.
+    pub(crate) held: Arc<Mutex<Weak<Reservation>>>,
+}
 
 #[derive(Debug)]
 pub(crate) struct Ticket {
@@ -44,9 +48,9 @@ pub(crate) struct Ticket {
     pub(crate) error: OnceLock<(&'static str, String)>,
     /// The accounts of the tenant and the bucket, once the request is authorised.
     pub(crate) charged: OnceLock<(Arc<Account>, Option<Arc<Account>>)>,
-    pub(crate) connection: Option<SharedPlace>,
-    /// Its place among the busy connections, once it has passed the limits.
-    pub(crate) place: OnceLock<Arc<Reservation>>,
+    pub(crate) connection: Option<SharedPlaces>,
+    /// The places of its connection among the busy ones, and any of its own, once it has passed the limits.
+    pub(crate) place: OnceLock<(Arc<Reservation>, Option<Reservation>)>,
     /// The bytes that are not counted yet, and since when.
     uncounted: Mutex<([u64; 2], Duration)>,
 }

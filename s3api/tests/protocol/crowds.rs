@@ -2,6 +2,7 @@
 
 use crate::{
     client::{Ask, Signer},
+    http2::{request, speak},
     serving::{Server, bytes, ended, is_silent, response, serve},
 };
 use ashlar_s3api::ConnectionLimits;
@@ -195,4 +196,48 @@ async fn stalled_uploads_of_one_user_leave_connections_for_another() {
     assert_eq!(response(&mut new).await.0, 200);
     drop(stalled);
     server.stop().await;
+}
+
+#[tokio::test]
+async fn refused_uploads_give_their_connections_to_new_clients() {
+    let server = crowded(20).await;
+    let (head, _) = bytes(server.client.put("/bucket/key").body(vec![b'x'; 1 << 20]), "").await;
+    let mut stalled = Vec::new();
+    for _ in 0..20 {
+        let mut stream = server.connect().await;
+        stream.write_all(&head).await.unwrap();
+        stalled.push(stream);
+    }
+    pass(&server, 7).await;
+    assert_eq!(response(&mut stalled[19]).await.0, 503);
+    let mut new = server.connect().await;
+    send(&server, &mut new, server.client.get("/").signed_by(Signer::Other)).await;
+    assert!(!is_silent(&mut new).await);
+    drop(stalled);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_user_is_charged_for_each_download_and_all_places_of_http2() {
+    // The share is about 32 places. A connection without wide buffers takes three.
+    for (wide_max, streams, admitted) in [(0, 1, 11), (200, 10, 32)] {
+        let server = serve(ConnectionLimits { open_max: 40, wide_max, ..ConnectionLimits::default() }).await;
+        server.client.put("/bucket/key").body(vec![b'x'; 1 << 20]).ok().await;
+        let (mut senders, mut stalled) = (Vec::new(), Vec::new());
+        for _ in 0..13 {
+            let mut sender = speak(server.connect().await).await;
+            for _ in 0..streams {
+                let get = sender.send_request(request(server.client.get("/bucket/key")));
+                tokio::select! {
+                    biased;
+                    response = get => stalled.extend(response.ok().filter(|response| response.status() == 200)),
+                    () = crate::clock::settle() => {}
+                }
+            }
+            senders.push(sender);
+        }
+        assert_eq!(stalled.len(), admitted, "{streams} requests on each connection");
+        drop((senders, stalled));
+        server.stop().await;
+    }
 }

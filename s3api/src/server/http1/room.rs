@@ -9,7 +9,7 @@
 use crate::{
     connection::ResponseError,
     response_body::ResponseBody,
-    server::{places::ConnectionPermits, read_ahead::ReadAhead},
+    server::{detached, places::ConnectionPermits, read_ahead::ReadAhead},
 };
 use ashlar_runtime::{Clock, Connection, sync::lock};
 use bytes::Bytes;
@@ -181,7 +181,7 @@ impl Body for RoomBody {
         if this.rest.is_empty() {
             match ready!(Pin::new(&mut this.body).poll_frame(cx)) {
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => this.rest = data,
+                    Ok(data) => this.rest = if is_wide { data } else { detached(data) },
                     Err(frame) => return Poll::Ready(Some(Ok(frame))),
                 },
                 ended => return Poll::Ready(ended),
@@ -191,9 +191,7 @@ impl Body for RoomBody {
             return Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut this.rest)))));
         }
         this.running.0.state().has_piece = true;
-        let piece = this.rest.split_to(this.rest.len().min(PIECE_LEN));
-        // A copy: a slice would keep all of what it is a part of.
-        Poll::Ready(Some(Ok(Frame::data(Bytes::copy_from_slice(&piece)))))
+        Poll::Ready(Some(Ok(Frame::data(this.rest.split_to(this.rest.len().min(PIECE_LEN))))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -302,5 +300,20 @@ impl AsyncWrite for BudgetedStream {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.poll_flush(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{config::ConnectionLimits, server::tests::assert_keeps_no_read_buffer};
+    use ashlar_runtime::RealClock;
+
+    #[tokio::test]
+    async fn a_response_without_a_wide_place_keeps_no_read_buffer() {
+        let clock: Arc<dyn Clock> = Arc::new(RealClock::default());
+        let limits = ConnectionLimits { wide_max: 0, ..ConnectionLimits::default() };
+        let room = BufferBudget::new(ConnectionPermits::new(&limits, "1".into(), Arc::clone(&clock)), clock);
+        assert_keeps_no_read_buffer(|body| room.begin().respond(body)).await;
     }
 }

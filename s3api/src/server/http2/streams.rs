@@ -4,7 +4,7 @@
 //! is stored where the connection can drop it: that frees its resources, and its stream is aborted when the
 //! client asks for more.
 
-use crate::{connection::ResponseError, response_body::ResponseBody};
+use crate::{connection::ResponseError, response_body::ResponseBody, server::detached};
 use ashlar_runtime::{Clock, sync::lock};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -118,7 +118,7 @@ impl Body for WatchedBody {
         };
         let frame = ready!(Pin::new(body).poll_frame(cx));
         response.offered = Some(self.clock.monotonic());
-        Poll::Ready(frame)
+        Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(detached))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -127,5 +127,18 @@ impl Body for WatchedBody {
 
     fn size_hint(&self) -> SizeHint {
         lock(&self.response).held.as_ref().map_or_else(SizeHint::default, |(body, _)| body.size_hint())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::tests::assert_keeps_no_read_buffer;
+    use ashlar_runtime::RealClock;
+
+    #[tokio::test]
+    async fn a_response_keeps_no_read_buffer() {
+        let streams = Streams::new(Arc::new(RealClock::default()));
+        assert_keeps_no_read_buffer(|body| streams.begin().respond(body)).await;
     }
 }
