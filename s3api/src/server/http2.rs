@@ -18,7 +18,15 @@ use futures_util::FutureExt;
 use hyper::{body::Incoming, header, rt::Executor, server::conn::http2, service::service_fn};
 use hyper_util::rt::TokioIo;
 use std::{
-    convert::Infallible, future::Future, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration,
+    convert::Infallible,
+    future::Future,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
 use streams::Streams;
 use tokio::sync::watch;
@@ -88,12 +96,14 @@ pub(super) async fn serve(
     let count = u32::try_from(1 + place.grow(share.further)).expect("a share has few places");
     let places = SharedPlaces { count, held: Arc::default() };
     let streams = Streams::new(Arc::clone(clock));
+    let has_served = Arc::new(AtomicBool::new(false));
     let requests = service_fn(|mut request: hyper::Request<Incoming>| {
         request.extensions_mut().insert(places.clone());
-        let (service, stream) = (Arc::clone(&service), streams.begin());
+        let (service, stream, has_served) = (Arc::clone(&service), streams.begin(), Arc::clone(&has_served));
         async move {
             client.mark(&mut request);
             let mut response = service.handle(request).await;
+            has_served.fetch_or(response.status().is_success(), Ordering::Relaxed);
             // Means nothing here: what was refused ends its own stream only.
             response.headers_mut().remove(header::CONNECTION);
             Ok::<_, Infallible>(response.map(|body| stream.respond(body)))
@@ -137,6 +147,13 @@ pub(super) async fn serve(
     };
     connection.as_mut().graceful_shutdown();
     let patience = async {
+        // A client that was only refused need not acknowledge the shutdown: others may be waiting for its place.
+        if !stopped && !has_served.load(Ordering::Relaxed) {
+            clock.sleep(REST_MIN).await;
+            if !has_served.load(Ordering::Relaxed) && !streams.idle().is_zero() {
+                return;
+            }
+        }
         // The end of a last response may still be on its way, and a request that came just now is served to its end.
         while !stopped && clock.timeout(limits.write_idle_max, stop.as_mut()).await.is_err() {
             streams.give_up(limits.write_idle_max);

@@ -241,3 +241,15 @@ async fn a_user_is_charged_for_each_download_and_all_places_of_http2() {
         server.stop().await;
     }
 }
+
+#[tokio::test]
+async fn a_silent_http2_client_gives_its_place_without_acknowledging() {
+    let server = crowded(1).await;
+    let mut silent = server.connect().await;
+    silent.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+    let mut new = server.connect().await;
+    send(&server, &mut new, server.client.get("/bucket")).await;
+    pass(&server, 5).await;
+    assert!(!is_silent(&mut new).await);
+    server.stop().await;
+}
