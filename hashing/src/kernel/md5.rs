@@ -1,4 +1,4 @@
-//! MD5 (RFC 1321): one message, and the choice of a kernel for several.
+//! MD5 (RFC 1321): a few messages in general registers, and the choice of a kernel for more.
 
 #[cfg(target_arch = "x86_64")]
 use super::{avx2::Avx2, avx512::Avx512, md5_lanes};
@@ -49,21 +49,18 @@ impl BlockHash for Md5Kernel {
     }
 
     fn compress(self, chaining: &mut [[u32; 4]], messages: &[&[Block]]) {
-        // A lane is half as fast as a message alone.
-        if let ([chaining], [message]) = (&mut *chaining, messages) {
-            return compress_one(chaining, message);
-        }
         match self {
-            Self::Single => {
-                chaining
-                    .iter_mut()
-                    .zip(messages)
-                    .for_each(|(chaining, message)| compress_one(chaining, message));
+            #[cfg(target_arch = "x86_64")]
+            Self::Avx2(proof) if messages.len() > *SCALAR_MAX => {
+                md5_lanes::with_avx2(proof, chaining, messages)
             }
             #[cfg(target_arch = "x86_64")]
-            Self::Avx2(proof) => md5_lanes::with_avx2(proof, chaining, messages),
+            Self::Avx512(proof) if messages.len() > *SCALAR_MAX => {
+                md5_lanes::with_avx512(proof, chaining, messages);
+            }
             #[cfg(target_arch = "x86_64")]
-            Self::Avx512(proof) => md5_lanes::with_avx512(proof, chaining, messages),
+            Self::Avx2(_) | Self::Avx512(_) => scalar(chaining, messages),
+            Self::Single => scalar(chaining, messages),
         }
     }
 
@@ -100,33 +97,57 @@ pub(super) const ROTATIONS: [[u32; 4]; 4] =
 /// The word that a round begins with, and how far it is to the next one, modulo 16.
 pub(super) const ORDER: [(usize, usize); 4] = [(0, 1), (1, 5), (5, 3), (0, 7)];
 
-fn compress_one(chaining: &mut [u32; 4], message: &[Block]) {
-    for block in message {
-        let mut words = [0; 16];
-        for (word, bytes) in words.iter_mut().zip(block.as_chunks().0) {
-            *word = u32::from_le_bytes(*bytes);
+/// The most messages for which vectors are slower than [`scalar`]. Vector instructions take two cycles on Zen 5.
+#[cfg(target_arch = "x86_64")]
+static SCALAR_MAX: std::sync::LazyLock<usize> = std::sync::LazyLock::new(|| {
+    // Its family is 0x1a. The base family and the extended one are added, and no processor of Intel has that sum.
+    let version = std::arch::x86_64::__cpuid(1).eax;
+    if (version >> 8 & 0xf) + (version >> 20 & 0xff) == 0x1a { 4 } else { 3 }
+});
+
+fn scalar(chaining: &mut [[u32; 4]], messages: &[&[Block]]) {
+    // Four messages do not fit the general registers.
+    let group = if messages.len() == 4 { 2 } else { 3 };
+    for group in chaining.chunks_mut(group).zip(messages.chunks(group)) {
+        match group {
+            ([a], &[x]) => interleave([a], [x]),
+            ([a, b], &[x, y]) => interleave([a, b], [x, y]),
+            ([a, b, c], &[x, y, z]) => interleave([a, b, c], [x, y, z]),
+            _ => panic!("each message has a chaining value"),
         }
-        let mut state = *chaining;
+    }
+}
+
+/// The steps of further messages fill the time that each step waits for the one before.
+fn interleave<const N: usize>(chaining: [&mut [u32; 4]; N], messages: [&[Block]; N]) {
+    let len = messages[0].len();
+    assert!(messages.iter().all(|message| message.len() == len), "as many blocks of each message");
+    let mut sums = chaining.each_ref().map(|chaining| **chaining);
+    for index in 0..len {
+        let (blocks, mut states) = (messages.map(|message| &message[index]), sums);
         macro_rules! rounds {
             ($($round:literal)*) => {$(
                 rounds!($round; 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15);
             )*};
-            ($round:literal; $($i:literal)*) => {
-                $(state = step(state, &words, $round, $i);)*
-            };
+            ($round:literal; $($i:literal)*) => {$(
+                for lane in 0..N {
+                    states[lane] = step(states[lane], blocks[lane], $round, $i);
+                }
+            )*};
         }
         rounds!(0 1 2 3);
-        for (chaining, state) in chaining.iter_mut().zip(state) {
-            *chaining = chaining.wrapping_add(state);
+        for (sum, state) in sums.as_flattened_mut().iter_mut().zip(states.as_flattened()) {
+            *sum = sum.wrapping_add(*state);
         }
     }
+    chaining.into_iter().zip(sums).for_each(|(chaining, sum)| *chaining = sum);
 }
 
 /// The `i`th step of a round. It depends on `b`, the previous step's result, so the dependency chain sets the
 /// speed: four or five instructions, if everything else is summed first. The two halves of the function G
 /// have no bit in common and can be added separately, so that only one of them waits.
 #[inline(always)]
-fn step([a, b, c, d]: [u32; 4], words: &[u32; 16], round: usize, i: usize) -> [u32; 4] {
+fn step([a, b, c, d]: [u32; 4], block: &Block, round: usize, i: usize) -> [u32; 4] {
     let (early, late) = match round {
         0 => (0, d ^ (b & (c ^ d))),
         1 => (c & !d, b & d),
@@ -134,7 +155,7 @@ fn step([a, b, c, d]: [u32; 4], words: &[u32; 16], round: usize, i: usize) -> [u
         _ => (0, c ^ (b | !d)),
     };
     let (first, stride) = ORDER[round];
-    let word = words[(first + stride * i) % 16];
+    let word = u32::from_le_bytes(block.as_chunks().0[(first + stride * i) % 16]);
     let sum = settled(a.wrapping_add(word).wrapping_add(SINES[16 * round + i]).wrapping_add(early));
     let sum = sum.wrapping_add(late).rotate_left(ROTATIONS[round][i % 4]);
     [d, b.wrapping_add(sum), b, c]
