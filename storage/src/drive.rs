@@ -266,7 +266,7 @@ impl Drive {
     }
 
     pub(crate) fn fill(&self) -> Fill {
-        self.read_tables(|tables| tables.fill(self.segment_bytes))
+        self.read_tables(Tables::fill)
     }
 
     /// Bytes that could still be written, reserve included.
@@ -288,7 +288,7 @@ impl Drive {
 
     pub(crate) fn usage(&self) -> DriveUsage {
         let (fill, live, shards) =
-            self.read_tables(|tables| (tables.fill(self.segment_bytes), tables.live(), tables.index.len()));
+            self.read_tables(|tables| (tables.fill(), tables.live(), tables.index.len()));
         let used = fill.used.saturating_add(self.kept());
         DriveUsage {
             capacity: self.capacity,
@@ -357,7 +357,7 @@ impl Drive {
     ) -> Result<Option<(Arc<SegmentFile>, Epoch)>, StoreError> {
         let epoch = self.new_epoch();
         self.change_segments(|tables| {
-            let fill = tables.fill(self.segment_bytes);
+            let fill = tables.fill();
             if purpose == Purpose::NewShards && self.free_segments(&fill) < RESERVED_SEGMENTS {
                 return Err(self.refuse_shard());
             }
@@ -421,7 +421,6 @@ impl Drive {
             is_punching: false,
             end_record: u64::MAX,
             allocated: self.segment_bytes,
-            returned: 0,
             sealed_durably: false,
             searched_dead: 0,
             dead_before: 0,

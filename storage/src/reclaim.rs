@@ -405,9 +405,6 @@ fn punch_all(
         drive.change_segments(|tables| {
             if let Some(now) = tables.segments.get_mut(&id) {
                 now.allocated = allocated;
-                if segment.is_pinned() {
-                    now.returned = live.dead_runs().map(|hole| hole.end - hole.start).sum();
-                }
                 now.searched_dead = unclaimed(&segment);
             }
         });

@@ -210,8 +210,10 @@ fn recover_from(
         Ok(runs) => runs,
         Err(error) => return Ok(Err(error)),
     };
-    let (mut tables, mut rows) =
-        (Tables::new(start, Index::of_runs(runs, list.shards), &list.weights), Vec::new());
+    let (mut tables, mut rows) = (
+        Tables::new(start, Index::of_runs(runs, list.shards), &list.weights, superblock.segment_bytes),
+        Vec::new(),
+    );
     if let Some(Checkpoint { header, entries, .. }) = newest {
         (tables.next_segment, rows) = (header.next_segment, header.segments);
         entries.into_iter().for_each(|(shard, entry)| tables.insert(shard, entry));

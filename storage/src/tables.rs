@@ -45,8 +45,6 @@ pub(crate) struct Segment {
     pub(crate) end_record: u64,
     /// Bytes the file takes on the device; less than the segment's length once it has holes.
     pub(crate) allocated: u64,
-    /// Bytes of holes that were punched because it could not be emptied. They no longer count as used.
-    pub(crate) returned: u64,
     /// A durable checkpoint says that it is sealed.
     pub(crate) sealed_durably: bool,
     /// Dead bytes when it was last searched for runs to punch.
@@ -67,9 +65,19 @@ impl Segment {
 
     /// Whether it is mostly dead, and cannot be emptied only because a shard in it is still being written.
     pub(crate) fn is_pinned(&self) -> bool {
-        self.using == Use::Sealed
-            && !self.pending.is_empty()
-            && self.live + self.pending_bytes < self.written / 2
+        self.using == Use::Sealed && !self.pending.is_empty() && self.is_mostly_dead()
+    }
+
+    fn is_mostly_dead(&self) -> bool {
+        self.live + self.pending_bytes < self.written / 2
+    }
+
+    /// Bytes of holes that no longer count as used: those of extents that could not be emptied.
+    fn returned(&self, segment_bytes: u64) -> u64 {
+        if self.kind != SegmentKind::Extents || !self.is_mostly_dead() {
+            return 0;
+        }
+        segment_bytes.saturating_sub(self.allocated).min(self.dead().saturating_sub(self.pending_bytes))
     }
 }
 
@@ -96,6 +104,7 @@ pub(crate) struct Tables {
     pub(crate) open_extents: Option<SegmentId>,
     /// Grows, and wraps, by the bytes that a pass of reclaiming may find newly dead. Some count twice.
     pub(crate) released: u64,
+    segment_bytes: u64,
     live: u64,
     totals: Totals,
 }
@@ -128,8 +137,9 @@ pub(crate) struct Fill {
 
 impl Tables {
     /// `weights`: of the entries in the index.
-    pub(crate) fn new(applied: LogPosition, index: Index, weights: &[Weight]) -> Self {
+    pub(crate) fn new(applied: LogPosition, index: Index, weights: &[Weight], segment_bytes: u64) -> Self {
         Self {
+            segment_bytes,
             index,
             absent: weights.iter().map(|weight| (weight.segment, weight.live)).collect(),
             segments: BTreeMap::new(),
@@ -243,7 +253,6 @@ impl Tables {
         spare.written = BLOCK;
         spare.end_record = u64::MAX;
         spare.sealed_durably = false;
-        spare.returned = 0;
         spare.searched_dead = 0;
         spare.dead_before = 0;
         spare.stuck = false;
@@ -324,7 +333,8 @@ impl Tables {
             totals.allocated += segment.allocated;
             match segment.using {
                 Use::Sealed => {
-                    totals.sealed_bytes += segment.written.saturating_sub(BLOCK + segment.returned)
+                    totals.sealed_bytes +=
+                        segment.written.saturating_sub(BLOCK + segment.returned(self.segment_bytes))
                 }
                 Use::Spare if segment.kind == SegmentKind::Log => totals.log_spares += 1,
                 Use::Spare => totals.extent_spares += 1,
@@ -339,14 +349,14 @@ impl Tables {
         self.totals = totals;
     }
 
-    pub(crate) fn fill(&self, segment_bytes: u64) -> Fill {
+    pub(crate) fn fill(&self) -> Fill {
         let Totals { sealed_bytes, allocated, log_spares, extent_spares, open } = self.totals;
         let (spares, runs) = (log_spares + extent_spares, self.index.runs.file_bytes());
         let mut fill = Fill { used: sealed_bytes, open_room: 0, spares, allocated, runs };
         for id in open.into_iter().flatten() {
-            let written = self.segments.get(&id).map_or(segment_bytes, |segment| segment.written);
+            let written = self.segments.get(&id).map_or(self.segment_bytes, |segment| segment.written);
             fill.used += written.saturating_sub(BLOCK);
-            fill.open_room += segment_bytes.saturating_sub(written);
+            fill.open_room += self.segment_bytes.saturating_sub(written);
         }
         fill
     }

@@ -199,7 +199,6 @@ pub(super) fn settle(
             is_punching: false,
             end_record: next_first.unwrap_or(replayed.position.next_record),
             allocated: found.allocated,
-            returned: 0,
             sealed_durably: row.is_some_and(|row| row.state == SegmentState::Sealed),
             searched_dead: row.and(weight).map_or(0, |at| weights[at].searched_dead),
             dead_before: 0,

@@ -5,11 +5,11 @@ use super::{
     sim_drive::SimDrive,
 };
 use ashlar_runtime::{
-    Clock, RealClock,
-    disk::sim::{FaultKind, Operation},
+    Clock, RealClock, SimDisk,
+    disk::sim::{FaultKind, Operation, Survivors},
 };
 use ashlar_storage::{
-    DriveOptions, DriveStore, DriveUsage, FormatOptions, Housekeeping, ShardUnit, StoreError,
+    DriveOptions, DriveStore, DriveUsage, FormatOptions, Housekeeping, ShardUnit, ShardWriter, StoreError,
 };
 use ashlar_types::{BlobId, ChunkId, ShardId};
 use futures_util::future::join_all;
@@ -461,15 +461,13 @@ async fn usage_adds_up_while_the_log_changes_its_segment() {
     let _ = drive.disk.clone().with_delay(drop);
 }
 
-#[tokio::test]
-async fn a_stalled_writer_keeps_only_its_own_pieces_of_a_full_drive() {
-    let drive = SimDrive::new(1 << 20).with_capacity(12 << 20);
-    let store = drive.open().await;
+/// Fills a drive and deletes all of it, except the returned pieces of the unfinished shard 255.
+async fn pin_all_segments(store: &DriveStore) -> (ShardWriter, Vec<ShardUnit>) {
     let mut writer = store.put(super::fixture::meta(shard_id(255))).await.unwrap();
     let (mut slow, mut others) = (Vec::new(), Vec::new());
     // Every segment gets pieces of the slow shard.
     for number in 0..255 {
-        match put(&store, shard_id(number), &units(number.into(), &[64 << 10; 4])).await {
+        match put(store, shard_id(number), &units(number.into(), &[64 << 10; 4])).await {
             Ok(()) => others.push(shard_id(number)),
             Err(error) => {
                 assert!(matches!(error, StoreError::Full), "{error}");
@@ -482,7 +480,15 @@ async fn a_stalled_writer_keeps_only_its_own_pieces_of_a_full_drive() {
             writer.rest().await.unwrap();
         }
     }
-    delete(&store, others).await;
+    delete(store, others).await;
+    (writer, slow)
+}
+
+#[tokio::test]
+async fn a_stalled_writer_keeps_only_its_own_pieces_of_a_full_drive() {
+    let drive = SimDrive::new(1 << 20).with_capacity(12 << 20);
+    let store = drive.open().await;
+    let (writer, slow) = pin_all_segments(&store).await;
     let before = store.usage();
     store.reclaim().await.unwrap();
     let after = store.usage();
@@ -495,4 +501,30 @@ async fn a_stalled_writer_keeps_only_its_own_pieces_of_a_full_drive() {
     store.reclaim().await.unwrap();
     check(&store, &model).await;
     check_allocated(&drive);
+}
+
+#[tokio::test]
+async fn holes_around_a_stalled_writer_survive_a_power_cut_at_any_point() {
+    let drive = SimDrive::new(1 << 20).with_capacity(12 << 20);
+    let store = drive.open().await;
+    let (writer, slow) = pin_all_segments(&store).await;
+    let (full, first) = (store.usage().used, drive.disk.history().events.len());
+    store.reclaim().await.unwrap();
+    writer.commit().await.unwrap();
+    let (history, model) = (drive.disk.history(), Model::from([(255, slow)]));
+    let last = history.events.len();
+    for end in first..=last {
+        for survivors in [Survivors::None, Survivors::All, Survivors::Random { seed: end as u64 }] {
+            let cut = SimDrive { disk: SimDisk::with_image(history.crash(end, survivors)), ..drive.clone() };
+            let store = cut.open().await;
+            let kept = if end == last || store.usage().shards > 0 { model.clone() } else { Model::new() };
+            check(&store, &kept).await;
+            if end == last && survivors == Survivors::All {
+                assert!(store.usage().used < full / 4, "holes count as used: {:?}", store.usage());
+            }
+            store.reclaim().await.unwrap();
+            check(&store, &kept).await;
+            assert!(store.usage().free > 0, "{end} of {last}, {survivors:?}: {:?}", store.usage());
+        }
+    }
 }
