@@ -166,12 +166,13 @@ impl Inline {
         }
         let in_use = files.iter().filter(|(_, usage)| usage.live_bytes > 0);
         let lens = in_use.map(|(file, usage)| (*file, usage.len)).collect();
-        buffers.values.recover(buffers.keyspace.path(), &lens)?;
+        let damaged = buffers.values.recover(buffers.keyspace.path(), &lens)?;
+        let damage = Mutex::new(damage::Damage { rows: BTreeMap::new(), files: damaged });
         let boundary = Boundary::read(&buffers, &view)?;
         let migrated_at = AtomicU64::new(if boundary == Boundary::End { 0 } else { u64::MAX });
         let tail = Tail::new(files.keys().next_back().map_or(0, |last| last + 1));
         let writer = Mutex::new(Writer { boundary, tail, files, overwritten: None, failed: false });
-        Ok(Self { buffers, file_bytes, writer, migrated_at, damage: Mutex::default() })
+        Ok(Self { buffers, file_bytes, writer, migrated_at, damage })
     }
 
     /// The length of all value files.

@@ -8,7 +8,7 @@ use crate::KvError;
 use ashlar_runtime::sync::{Arc, Mutex, lock};
 use bytes::Bytes;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io::{self, BufReader, Read, Seek, SeekFrom, Write},
     num::NonZeroU64,
@@ -22,6 +22,8 @@ const CHECKSUM_LEN: usize = 8;
 const HEADER_LEN: usize = CHECKSUM_LEN + 4 + 2;
 /// The longest record that is searched for after damage, where any four bytes look like a length.
 const SEARCHED_LEN_MAX: u64 = 64 << 10;
+/// With more missing or short files, copying all tables of another replica is faster than repairing row by row.
+const DAMAGED_FILES_MAX: usize = 4;
 
 /// The location of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -152,17 +154,24 @@ impl ValueFiles {
     }
 
     /// Cuts the files to the lengths that the tables in the directory `tables` record, and deletes all other files.
-    pub(super) fn recover(&self, tables: &Path, lens: &BTreeMap<u64, u64>) -> Result<(), KvError> {
-        let failed = io_error("recover the value files");
-        if lens.is_empty() && !self.dir.try_exists().map_err(&failed)? {
-            return Ok(());
+    /// Returns the files that are missing or too short.
+    pub(super) fn recover(&self, tables: &Path, lens: &BTreeMap<u64, u64>) -> Result<BTreeSet<u64>, KvError> {
+        let (failed, mut damaged) = (io_error("recover the value files"), BTreeSet::new());
+        if !self.dir.try_exists().map_err(&failed)? {
+            return lens.keys().next().map_or(Ok(damaged), |file| Err(self.damaged(*file)));
         }
         // After a kill, the tables' newest version may be visible but not durable.
         sync_dir(tables).map_err(&failed)?;
         for (&file, &len) in lens {
-            let found = fs::metadata(self.path(file)).map_err(|error| self.read_error(file, error))?.len();
+            let found = match fs::metadata(self.path(file)) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+                found => found.map_err(|error| self.read_error(file, error))?.len(),
+            };
             if found < len {
-                return Err(self.damaged(file));
+                damaged.insert(file);
+                if damaged.len() > DAMAGED_FILES_MAX {
+                    return Err(self.damaged(file));
+                }
             } else if found > len {
                 let opened = File::options().write(true).open(self.path(file));
                 opened.and_then(|opened| opened.set_len(len)).map_err(&failed)?;
@@ -174,7 +183,7 @@ impl ValueFiles {
                 self.delete(file)?;
             }
         }
-        Ok(())
+        Ok(damaged)
     }
 
     pub(super) fn delete(&self, file: u64) -> Result<(), KvError> {

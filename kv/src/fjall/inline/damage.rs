@@ -18,7 +18,6 @@ const DAMAGED_ROWS_MAX: usize = 4096;
 /// The rows that one step of a search reads.
 const SEARCHED_ROWS: usize = 4096;
 
-#[derive(Default)]
 pub(super) struct Damage {
     /// The keys of live records that cannot be read.
     pub(super) rows: BTreeMap<Pointer, Bytes>,

@@ -307,18 +307,43 @@ fn files_are_emptied_one_at_a_time_while_space_is_short() {
 }
 
 #[test]
-fn opening_removes_unrecorded_values_and_refuses_missing_ones() {
+fn opening_removes_unrecorded_values() {
     let store = Store::separated();
     let (file, bytes) = (store.path("values/3"), store.bytes("values"));
     fs::write(&file, fs::read(&file).unwrap().repeat(2)).unwrap();
     fs::write(store.path("values/4"), "unflushed").unwrap();
     let store = store.reopen();
     assert_eq!(store.bytes("values"), bytes);
+}
+
+#[test]
+fn after_opening_a_short_or_missing_file_loses_only_its_own_rows() {
+    let store = Store::separated();
+    let bytes = fs::read(store.path("values/1")).unwrap();
+    fs::write(store.path("values/1"), &bytes[..bytes.len() - 1]).unwrap();
+    fs::remove_file(store.path("values/2")).unwrap();
+    let mut store = store.reopen();
+    assert!((0..10_000).any(|_| !store.step(BUSY)));
+    let keys = store.kv.damaged_values(100);
+    assert_eq!(keys, (127..192).map(|key| vec![0, key]).collect::<Vec<_>>());
+    for key in keys {
+        assert!(store.kv.repair_value(&key, &store.model[&*key]).unwrap());
+    }
+    store.settle(BUSY);
+    assert!(!store.path("values/1").exists());
+    store.reopen().settle(BUSY);
+}
+
+#[test]
+fn opening_refuses_the_loss_of_many_files() {
+    let mut store = Store::separated();
+    store.write(256..300, Some(4096));
+    let values = store.path("values");
     drop(store.kv);
     let is_refused =
         || matches!(FjallKv::open(store.dir.path(), options()), Err(KvError::DamagedValues { .. }));
-    fs::write(&file, "short").unwrap();
+    (0..5).for_each(|file| fs::write(values.join(file.to_string()), "short").unwrap());
     assert!(is_refused());
-    fs::remove_file(&file).unwrap();
+    fs::remove_dir_all(values).unwrap();
     assert!(is_refused());
 }
