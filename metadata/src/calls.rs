@@ -118,6 +118,8 @@ pub(crate) enum Refused {
     Busy,
     /// Surely nothing was done: the device has no room for new objects.
     NoSpace,
+    /// The query needs a small object that this replica cannot read. It travels as the status `DataLoss`.
+    Damaged,
     /// The replica failed or lost its place meanwhile; a proposal may have been or yet be applied.
     Unknown(&'static str),
 }
@@ -129,7 +131,7 @@ impl<T> From<Result<T, Refused>> for Reply<T> {
             Err(Refused::NotLeader(leader)) => Self::NotLeader(leader),
             Err(Refused::Busy) => Self::Busy,
             Err(Refused::NoSpace) => Self::NoSpace,
-            Err(Refused::Unknown(_)) => Self::Unknown,
+            Err(Refused::Damaged | Refused::Unknown(_)) => Self::Unknown,
         }
     }
 }

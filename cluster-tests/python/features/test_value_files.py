@@ -78,6 +78,18 @@ def test_replicas_that_an_append_stops_still_repair_their_source(ashlar):
         assert s3.get_object(Bucket="small", Key="key-0")["Body"].read() == BODIES[0] + b"tail"
 
 
+def test_an_object_that_is_damaged_on_every_replica_is_refused_with_that_reason(ashlar):
+    with Cluster(ashlar) as cluster:
+        s3 = fill(cluster)
+        for node in cluster.nodes:
+            damage(node, 0)
+        with pytest.raises(ClientError) as refusal:
+            check(s3, [0])
+        assert refusal.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
+        wait_for_log(cluster.nodes[0], "a small object is damaged on every replica")
+        check(s3, range(1, 30))
+
+
 def test_a_single_node_loses_only_the_damaged_object(ashlar):
     with Cluster(ashlar, nodes=1, drives=4) as cluster:
         s3 = fill(cluster)

@@ -12,7 +12,7 @@ use super::{
 use ashlar_catalog::MetadataError;
 use ashlar_runtime::RngExt;
 use ashlar_types::{GroupId, NodeId};
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 /// Timeout of one attempt, after which the next replica is tried. It is longer than an election, so that few
 /// attempts are wasted.
@@ -34,6 +34,7 @@ impl Inner {
         let mut turn = self.turn::<A>(group);
         let mut maybe_done = false;
         let mut reason = "no node of the group is known";
+        let mut damaged = BTreeSet::new();
         loop {
             let now = clock.monotonic();
             if now >= deadline {
@@ -66,6 +67,15 @@ impl Inner {
                         self.pause(deadline).await;
                         turn = self.turn::<A>(group);
                         continue;
+                    }
+                    Tried::Damaged => {
+                        reason = "a small object is damaged";
+                        damaged.insert(target);
+                        if self.turn::<A>(group).asks_only(&damaged) {
+                            reason = "a small object is damaged on every replica";
+                            break;
+                        }
+                        None
                     }
                     Tried::Unknown => {
                         reason = "the group's leader does not answer";

@@ -37,6 +37,8 @@ pub(super) enum Tried<T> {
     Busy,
     /// Surely nothing was done: the leader has no room for new objects.
     NoSpace,
+    /// The replica cannot read a small object that the query needs.
+    Damaged,
     /// No answer: a proposal may have been applied or may be yet.
     Unknown,
     /// The node answers with something else than was asked for.
@@ -131,6 +133,7 @@ pub(super) async fn attempt<A: Ask>(
             Ok(Err(Refused::NotLeader(leader))) => Tried::NotLeader(leader),
             Ok(Err(Refused::Busy)) => Tried::Busy,
             Ok(Err(Refused::NoSpace)) => Tried::NoSpace,
+            Ok(Err(Refused::Damaged)) => Tried::Damaged,
             Ok(Err(Refused::Unknown(_))) | Err(_) => Tried::Unknown,
         };
     }
@@ -140,6 +143,7 @@ pub(super) async fn attempt<A: Ask>(
         Ok(reply) => take_apart(&reply),
         Err(status) if status.code() == Code::ResourceExhausted && never_sent(&status) => Tried::Busy,
         Err(status) if never_sent(&status) => Tried::NotSent,
+        Err(status) if status.code() == Code::DataLoss && !A::CHANGES => Tried::Damaged,
         Err(_) => Tried::Unknown,
     }
 }

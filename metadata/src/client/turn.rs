@@ -47,6 +47,10 @@ impl Turn {
         self
     }
 
+    pub(super) fn asks_only(&self, nodes: &BTreeSet<NodeId>) -> bool {
+        self.waiting.iter().all(|node| nodes.contains(node))
+    }
+
     pub(super) fn next(&mut self) -> Option<NodeId> {
         if let Some(hint) = self.hint.take() {
             self.waiting.retain(|node| *node != hint);

@@ -49,6 +49,7 @@ impl MetadataNode {
                 Err(Refused::NotLeader(_) | Refused::Busy | Refused::NoSpace) => {
                     return Err(StartError::Form("there is no leader"));
                 }
+                Err(Refused::Damaged) => return Err(StartError::Form("the tables are damaged")),
                 Err(Refused::Unknown(reason)) => return Err(StartError::Form(reason)),
             }
         }

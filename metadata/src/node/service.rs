@@ -78,6 +78,9 @@ impl Service {
             Some(replica) => replica.query(query).await,
             None => Err(Refused::NotLeader(None)),
         };
+        if matches!(answer, Err(Refused::Damaged)) {
+            return Err(Status::data_loss("a small object is damaged"));
+        }
         Ok(answered(replica.as_deref(), answer))
     }
 

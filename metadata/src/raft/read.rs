@@ -235,9 +235,7 @@ impl Replica {
         match pool.run(move || state.query(&query)).await {
             Ok(Ok(answer)) => Ok(answer),
             // The store logs each damaged object once.
-            Ok(Err(StateError::Kv(KvError::DamagedValues { .. }))) => {
-                Err(Refused::Unknown("a small object is damaged"))
-            }
+            Ok(Err(StateError::Kv(KvError::DamagedValues { .. }))) => Err(Refused::Damaged),
             Ok(Err(error)) => {
                 tracing::error!(
                     group = %self.group,
