@@ -16,6 +16,7 @@ from target import Target
 from usage import Usage
 
 DROP_CACHES = Path("/proc/sys/vm/drop_caches")
+CACHING_READS_MAX = 5
 
 
 @dataclass(frozen=True)
@@ -53,8 +54,7 @@ def read_objects(workload: str, urls: list[str], servers: list[int]) -> Result:
     read = WORKLOADS[workload]
     os.sync()
     if read.is_cached:
-        # Ashlar caches on the second read.
-        curl.transfer(urls * 2, read.object_bytes, read.clients)
+        fill_cache(read, urls, servers)
     else:
         DROP_CACHES.write_text("1")
         # Loading curl from the disk is not part of the measurement.
@@ -64,6 +64,18 @@ def read_objects(workload: str, urls: list[str], servers: list[int]) -> Result:
     result = Result.of(workload, Usage.now(servers) - before, len(urls), read.object_bytes)
     result.p50_ms, result.p99_ms = (latencies[len(urls) * percent // 100] for percent in (50, 99))
     return result
+
+
+def fill_cache(read: Read, urls: list[str], servers: list[int]) -> None:
+    """Reads all objects until hardly any byte comes from a drive.
+
+    Ashlar caches on the second read, and some virtual machines soon evict pages that were used only once.
+    """
+    for number in range(CACHING_READS_MAX):
+        before = Usage.now(servers)
+        curl.transfer(urls, read.object_bytes, read.clients)
+        if number > 0 and (Usage.now(servers) - before).device_bytes < len(urls) * read.object_bytes / 100:
+            return
 
 
 def floor(directory: str | None, workloads: list[str], objects: int | None, rounds: int) -> Store:
