@@ -188,8 +188,22 @@ class Seaweed(Racer):
         return self.fetch("http://127.0.0.1:23000/vol/grow?count=2&collection=ready") is not None
 
 
+class Floor(Racer):
+    """`ashlar-floor`, which does only the unavoidable steps of one workload."""
+
+    WORKLOAD = "1 MiB GET, 32"
+
+    def launch(self, number: int) -> subprocess.Popen[bytes]:
+        self.url = "http://127.0.0.1:24000"
+        return self.spawn(number, ["node", str(number), "24000"], {})
+
+    def is_whole(self) -> bool:
+        return self.fetch(f"{self.url}/shared/0", "--output", os.devnull) is not None
+
+
 RACERS: dict[str, Callable[[str, Path, Certificate | None], Racer]] = {
     "ashlar": Ashlar,
+    "floor": Floor,
     "minio": Minio,
     "seaweedfs": Seaweed,
 }

@@ -2,10 +2,14 @@
 //!
 //! `cargo run --release -p ashlar-floor [DIR]`. `DIR` gets a temporary file of 512 MiB. The program also measures both
 //! connections between nodes against the bare loop that does their job.
+//!
+//! `ashlar-floor node NUMBER PORT` is for `bench/race`: see [`cluster`].
 
 #![allow(clippy::print_stdout, reason = "the figures are the program's output")]
 #![allow(clippy::disallowed_methods, reason = "a floor uses nothing but the system")]
 
+mod cipher;
+mod cluster;
 mod coding;
 mod cpu;
 mod drive;
@@ -34,6 +38,11 @@ fn medians<const N: usize>(names: [&str; N], round: impl Fn() -> Result<[f64; N]
 }
 
 fn main() -> Result<()> {
+    if let [_, word, number, port] = &std::env::args_os().collect::<Vec<_>>()[..]
+        && word == "node"
+    {
+        return cluster::serve(number.to_string_lossy().parse()?, port.to_string_lossy().parse()?);
+    }
     let dir = std::env::args_os().nth(1).map_or_else(std::env::temp_dir, PathBuf::from);
     anyhow::ensure!(dir.is_dir(), "usage: ashlar-floor [DIR]; {} is not a directory", dir.display());
     let names = ["between nodes: bare loop", "between nodes: HTTP/2", "between nodes: payload connection"];

@@ -1,18 +1,15 @@
 //! Bare loops over loopback TCP, with one blocking thread at each end.
 
-use crate::cpu::{SMALL_BYTES, STEP_BYTES, of_steps};
+use crate::{
+    cipher::{Cipher, SEALED_BYTES},
+    cpu::{SMALL_BYTES, STEP_BYTES, of_steps},
+};
 use anyhow::{Result, anyhow};
-use ashlar_hashing::crc64nvme;
-use aws_lc_rs::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use std::{
-    hint::black_box,
     io::{Read, Write},
     net::{TcpListener, TcpStream},
 };
 
-/// The longest TLS record, and its tag.
-const RECORD_BYTES: usize = 16 << 10;
-const SEALED_BYTES: usize = RECORD_BYTES + 16;
 const REQUEST_BYTES: usize = 512;
 
 fn connected() -> Result<(TcpStream, TcpStream)> {
@@ -52,25 +49,8 @@ pub(crate) fn plain() -> Result<[f64; 2]> {
 
 /// Encrypts records in place, sends them, decrypts them in place and computes their checksum. Both ends count.
 pub(crate) fn encrypted() -> Result<f64> {
-    let failed = |_| anyhow!("the cipher failed");
-    // The key and the nonce are constant because the data is no secret.
-    let key = LessSafeKey::new(UnboundKey::new(&AES_128_GCM, &[1; 16]).map_err(failed)?);
-    let nonce = || Nonce::assume_unique_for_key([0; NONCE_LEN]);
-    let seal = |records: &mut [u8]| {
-        for (bytes, tag) in records.chunks_mut(SEALED_BYTES).map(|record| record.split_at_mut(RECORD_BYTES)) {
-            tag.copy_from_slice(
-                key.seal_in_place_separate_tag(nonce(), Aad::empty(), bytes).map_err(failed)?.as_ref(),
-            );
-        }
-        Ok(())
-    };
-    let open = |records: &mut [u8]| {
-        for record in records.chunks_mut(SEALED_BYTES) {
-            black_box(crc64nvme(key.open_in_place(nonce(), Aad::empty(), record).map_err(failed)?));
-        }
-        Ok(())
-    };
-    Ok(transfer(STEP_BYTES / RECORD_BYTES * SEALED_BYTES, seal, open)?.iter().sum())
+    let cipher = Cipher::new()?;
+    Ok(transfer(SEALED_BYTES, |step| cipher.seal(step), |step| cipher.open(step))?.iter().sum())
 }
 
 /// One end of an exchange of a request for 4 KiB: a read and a write. One thread runs both ends, so neither waits.
