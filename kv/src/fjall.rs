@@ -341,7 +341,9 @@ impl Kv for FjallKv {
     }
 
     fn failure(&self) -> Option<Failure> {
-        self.failed.cause().or_else(|| self.damaged_values(1).first().map(|_| Failure::DamagedValue))
+        self.failed
+            .cause()
+            .or_else(|| self.generation().inline().has_damage().then_some(Failure::DamagedValue))
     }
 
     fn damaged_values(&self, limit: usize) -> Vec<Bytes> {

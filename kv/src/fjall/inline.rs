@@ -166,8 +166,8 @@ impl Inline {
         }
         let in_use = files.iter().filter(|(_, usage)| usage.live_bytes > 0);
         let lens = in_use.map(|(file, usage)| (*file, usage.len)).collect();
-        let damaged = buffers.values.recover(buffers.keyspace.path(), &lens)?;
-        let damage = Mutex::new(damage::Damage { rows: BTreeMap::new(), files: damaged });
+        let short = buffers.values.recover(buffers.keyspace.path(), &lens)?;
+        let damage = Mutex::new(damage::Damage { rows: BTreeMap::new(), files: BTreeSet::new(), short });
         let boundary = Boundary::read(&buffers, &view)?;
         let migrated_at = AtomicU64::new(if boundary == Boundary::End { 0 } else { u64::MAX });
         let tail = Tail::new(files.keys().next_back().map_or(0, |last| last + 1));

@@ -22,8 +22,9 @@ const CHECKSUM_LEN: usize = 8;
 const HEADER_LEN: usize = CHECKSUM_LEN + 4 + 2;
 /// The longest record that is searched for after damage, where any four bytes look like a length.
 const SEARCHED_LEN_MAX: u64 = 64 << 10;
-/// With more missing or short files, copying all tables of another replica is faster than repairing row by row.
-const DAMAGED_FILES_MAX: usize = 4;
+/// With more loss, copying all tables of another replica is faster than repairing row by row. Each file costs a scan.
+const SHORT_FILES_MAX: usize = 64;
+const LOST_BYTES_MAX: u64 = 256 << 20;
 
 /// The location of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -156,10 +157,11 @@ impl ValueFiles {
     /// Cuts the files to the lengths that the tables in the directory `tables` record, and deletes all other files.
     /// Returns the files that are missing or too short.
     pub(super) fn recover(&self, tables: &Path, lens: &BTreeMap<u64, u64>) -> Result<BTreeSet<u64>, KvError> {
-        let (failed, mut damaged) = (io_error("recover the value files"), BTreeSet::new());
-        if !self.dir.try_exists().map_err(&failed)? {
-            return lens.keys().next().map_or(Ok(damaged), |file| Err(self.damaged(*file)));
+        let (failed, mut short, mut lost_bytes) = (io_error("recover the value files"), BTreeSet::new(), 0);
+        if lens.is_empty() && !self.dir.try_exists().map_err(&failed)? {
+            return Ok(short);
         }
+        fs::create_dir_all(&self.dir).map_err(&failed)?;
         // After a kill, the tables' newest version may be visible but not durable.
         sync_dir(tables).map_err(&failed)?;
         for (&file, &len) in lens {
@@ -168,8 +170,10 @@ impl ValueFiles {
                 found => found.map_err(|error| self.read_error(file, error))?.len(),
             };
             if found < len {
-                damaged.insert(file);
-                if damaged.len() > DAMAGED_FILES_MAX {
+                tracing::error!(path = %self.path(file).display(), found, len, "a value file is missing or too short");
+                short.insert(file);
+                lost_bytes += len - found;
+                if short.len() > SHORT_FILES_MAX || lost_bytes > LOST_BYTES_MAX {
                     return Err(self.damaged(file));
                 }
             } else if found > len {
@@ -183,7 +187,7 @@ impl ValueFiles {
                 self.delete(file)?;
             }
         }
-        Ok(damaged)
+        Ok(short)
     }
 
     pub(super) fn delete(&self, file: u64) -> Result<(), KvError> {

@@ -47,7 +47,9 @@ impl Inline {
             for file in files {
                 assert_eq!(writer.files.remove(file).map(|usage| usage.live_bytes), Some(0));
                 staged.changed_files.insert(*file);
-                lock(&self.damage).files.remove(file);
+                let mut damage = lock(&self.damage);
+                damage.files.remove(file);
+                damage.short.remove(file);
             }
             Ok(())
         })?;

@@ -23,6 +23,8 @@ pub(super) struct Damage {
     pub(super) rows: BTreeMap<Pointer, Bytes>,
     /// Files with damage. They are emptied however little garbage they have, which verifies their other records.
     pub(super) files: BTreeSet<u64>,
+    /// The same for files that were missing or too short at opening. Their lost rows may not be in `rows` yet.
+    pub(super) short: BTreeSet<u64>,
 }
 
 impl Inline {
@@ -52,7 +54,13 @@ impl Inline {
     }
 
     pub(in crate::fjall) fn is_damaged(&self, file: u64) -> bool {
-        lock(&self.damage).files.contains(&file)
+        let damage = lock(&self.damage);
+        damage.files.contains(&file) || damage.short.contains(&file)
+    }
+
+    pub(in crate::fjall) fn has_damage(&self) -> bool {
+        let damage = lock(&self.damage);
+        !damage.rows.is_empty() || !damage.short.is_empty()
     }
 
     /// Stores a value again if it has the digest of its row. Returns whether it has.

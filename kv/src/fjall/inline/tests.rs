@@ -323,6 +323,7 @@ fn after_opening_a_short_or_missing_file_loses_only_its_own_rows() {
     fs::write(store.path("values/1"), &bytes[..bytes.len() - 1]).unwrap();
     fs::remove_file(store.path("values/2")).unwrap();
     let mut store = store.reopen();
+    assert_eq!(store.kv.failure(), Some(crate::Failure::DamagedValue));
     assert!((0..10_000).any(|_| !store.step(BUSY)));
     let keys = store.kv.damaged_values(100);
     assert_eq!(keys, (127..192).map(|key| vec![0, key]).collect::<Vec<_>>());
@@ -330,20 +331,20 @@ fn after_opening_a_short_or_missing_file_loses_only_its_own_rows() {
         assert!(store.kv.repair_value(&key, &store.model[&*key]).unwrap());
     }
     store.settle(BUSY);
-    assert!(!store.path("values/1").exists());
+    assert!(!store.path("values/1").exists() && store.kv.failure().is_none());
     store.reopen().settle(BUSY);
 }
 
 #[test]
 fn opening_refuses_the_loss_of_many_files() {
     let mut store = Store::separated();
-    store.write(256..300, Some(4096));
-    let values = store.path("values");
+    // Sixty-five files.
+    (4..65).for_each(|file| store.write(file * 64..(file + 1) * 64, Some(4096)));
+    let (values, last) = (store.path("values"), store.path("values/64"));
     drop(store.kv);
-    let is_refused =
-        || matches!(FjallKv::open(store.dir.path(), options()), Err(KvError::DamagedValues { .. }));
-    (0..5).for_each(|file| fs::write(values.join(file.to_string()), "short").unwrap());
-    assert!(is_refused());
+    let bytes = fs::read(&last).unwrap();
     fs::remove_dir_all(values).unwrap();
-    assert!(is_refused());
+    assert!(matches!(FjallKv::open(store.dir.path(), options()), Err(KvError::DamagedValues { .. })));
+    fs::write(last, bytes).unwrap();
+    FjallKv::open(store.dir.path(), options()).unwrap();
 }
