@@ -103,7 +103,7 @@ pub fn judge(seen: &Seen) -> Verdict {
         Level::Danger
     } else if seen.restore.is_some() {
         Level::Restored
-    } else if lost_chunks > 0 {
+    } else if lost_chunks > 0 || seen.may_have_lost_values() {
         Level::Danger
     } else if !is_counted {
         Level::Unknown
@@ -115,7 +115,7 @@ pub fn judge(seen: &Seen) -> Verdict {
     let verdict = Verdict {
         level,
         line: String::new(),
-        reads: is_available && lost_chunks == 0,
+        reads: is_available && lost_chunks == 0 && !seen.may_have_lost_values(),
         writes,
         outage,
         is_counted,
@@ -173,6 +173,7 @@ fn line(verdict: &Verdict, availability: &Availability) -> String {
         Level::Danger if verdict.lost_chunks > 1 => {
             format!("DANGER: up to {} objects are unreadable; {other}", verdict.lost_chunks)
         }
+        Level::Danger if !verdict.reads => format!("DANGER: some small objects may be unreadable; {other}"),
         Level::Danger => format!("DANGER: the loss of one more {domain} makes data unreadable; {work}"),
     }
 }

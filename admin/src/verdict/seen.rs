@@ -37,6 +37,8 @@ pub struct Seen {
     pub failed_replicas: BTreeSet<(GroupId, NodeId)>,
     /// Replicas that are damaged, on nodes that answer.
     pub damaged_replicas: BTreeSet<(GroupId, NodeId)>,
+    /// Replicas that keep serving, but cannot read some small objects.
+    pub damaged_values: BTreeSet<(GroupId, NodeId)>,
     /// Voters that their node does not report as working, for whatever reason.
     pub absent_voters: BTreeSet<(GroupId, ReplicaId)>,
     pub restore: Option<RestoreReport>,
@@ -79,6 +81,11 @@ impl Seen {
             groups: BTreeMap::new(),
             failed_replicas: BTreeSet::new(),
             damaged_replicas: BTreeSet::new(),
+            damaged_values: map
+                .nodes
+                .keys()
+                .flat_map(|node| health.damaged_groups(*node).into_iter().map(|group| (group, *node)))
+                .collect(),
             absent_voters: BTreeSet::new(),
             restore: running.restore_report(),
             is_hold_unknown: running.restore_hold() == Hold::Unknown,
@@ -114,6 +121,14 @@ impl Seen {
         let has_room = leader.is_none_or(|leader| !self.short.contains(&leader));
         let (work, exposure) = (health.work(id), health.exposure(id));
         self.groups.insert(id, GroupSeen { is_led: leader.is_some(), has_room, work, exposure, members });
+    }
+
+    /// Whether all voters of some group have damaged small objects. Those may be the same ones.
+    pub(super) fn may_have_lost_values(&self) -> bool {
+        self.damaged_values.iter().any(|(id, _)| {
+            let is_damaged = |voter: &ReplicaId| self.damaged_values.contains(&(*id, voter.node));
+            self.map.groups.get(id).is_some_and(|group| group.voters.iter().all(is_damaged))
+        })
     }
 
     /// The same with this node stopped: its groups elect other leaders where a majority is left.

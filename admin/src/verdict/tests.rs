@@ -53,6 +53,7 @@ fn cluster(nodes: u32, drives_per_node: u32) -> Seen {
         groups: groups.collect(),
         failed_replicas: BTreeSet::new(),
         damaged_replicas: BTreeSet::new(),
+        damaged_values: BTreeSet::new(),
         absent_voters: BTreeSet::new(),
         restore: None,
         is_hold_unknown: false,
@@ -379,6 +380,17 @@ fn each_condition_has_its_verdict() {
             (Danger, false, true, 2),
             "DANGER: 1 object is unreadable; other reads and writes work",
             &["chunks of objects that have too few shards to be read: 1"],
+        ),
+        case(
+            "all voters of a group have damaged small objects",
+            SIX,
+            |seen| {
+                let (id, group) = seen.map.groups.last_key_value().unwrap();
+                seen.damaged_values = group.voters.iter().map(|voter| (*id, voter.node)).collect();
+            },
+            (Danger, false, true, 2),
+            "DANGER: some small objects may be unreadable; other reads and writes work",
+            &[],
         ),
         case(
             "a restore is being checked",

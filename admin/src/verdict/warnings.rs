@@ -130,7 +130,11 @@ fn members(seen: &Seen, warnings: &mut Vec<Warning>) {
                     "node {node} has damaged or outdated replicas of these metadata groups: {}",
                     listed(&groups)
                 ),
-                "they are replaced automatically while their group has a leader; see `ashlar group list`",
+                if seen.map.nodes.len() == 1 {
+                    "no other node has a replica: restore it with `ashlar restore metadata`"
+                } else {
+                    "they are replaced automatically while their group has a leader; see `ashlar group list`"
+                },
             )
             .with("node", node),
         );
