@@ -21,13 +21,19 @@ def fill(cluster):
 
 
 def damage(node, number):
+    damage_bodies(node, [BODIES[number]])
+
+
+def damage_bodies(node, bodies):
     def holders():
         files = node.folder.glob("data/metadata/*/kv/*/values/*")
-        return [file for file in files if BODIES[number] in file.read_bytes()]
+        return [file for file in files if bodies[-1] in file.read_bytes()]
 
     with until("the value on the node", holders)[0].open("r+b") as file:
-        file.seek(file.read().index(BODIES[number]))
-        file.write(b"damage")
+        content = file.read()
+        for body in bodies:
+            file.seek(content.index(body))
+            file.write(b"damage")
 
 
 def check(s3, numbers):
@@ -83,11 +89,29 @@ def test_an_object_that_is_damaged_on_every_replica_is_refused_with_that_reason(
         s3 = fill(cluster)
         for node in cluster.nodes:
             damage(node, 0)
+        cluster.nodes[2].process.kill()
         with pytest.raises(ClientError) as refusal:
             check(s3, [0])
         assert refusal.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
         wait_for_log(cluster.nodes[0], "a small object is damaged on every replica")
         check(s3, range(1, 30))
+
+
+def test_lost_objects_do_not_hold_up_the_repair_of_others(ashlar):
+    with Cluster(ashlar) as cluster:
+        s3 = cluster.s3()
+        s3.create_bucket(Bucket="small")
+        bodies = [random.Random(number).randbytes(600) for number in range(301)]
+        for number, body in enumerate(bodies):
+            s3.put_object(Bucket="small", Key=f"key-{number}", Body=body)
+        # The last object is damaged only on the first node.
+        for node, count in zip(cluster.nodes, (301, 300, 300), strict=True):
+            damage_bodies(node, bodies[:count])
+        for number in range(3):
+            with pytest.raises(ClientError):
+                cluster.s3(node=number).get_object(Bucket="small", Key="key-0")
+        wait_for_log(cluster.nodes[0], REPAIRED)
+        until("the verdict", lambda: "DANGER: some small objects" in cluster.run("status").stdout)
 
 
 def test_a_single_node_loses_only_the_damaged_object(ashlar):

@@ -34,7 +34,8 @@ impl Inner {
         let mut turn = self.turn::<A>(group);
         let mut maybe_done = false;
         let mut reason = "no node of the group is known";
-        let mut damaged = BTreeSet::new();
+        // The nodes that are down or cannot read the object, and whether any is of the second kind.
+        let (mut useless, mut is_damaged) = (BTreeSet::new(), false);
         loop {
             let now = clock.monotonic();
             if now >= deadline {
@@ -57,6 +58,7 @@ impl Inner {
                     }
                     Tried::NotSent => {
                         reason = "the group's leader cannot be reached";
+                        useless.insert(target);
                         None
                     }
                     Tried::NoSpace if !maybe_done => return Err(MetadataError::NoSpace { group }),
@@ -70,11 +72,8 @@ impl Inner {
                     }
                     Tried::Damaged => {
                         reason = "a small object is damaged";
-                        damaged.insert(target);
-                        if self.turn::<A>(group).asks_only(&damaged) {
-                            reason = "a small object is damaged on every replica";
-                            break;
-                        }
+                        useless.insert(target);
+                        is_damaged = true;
                         None
                     }
                     Tried::Unknown => {
@@ -84,6 +83,10 @@ impl Inner {
                     }
                     Tried::Malformed => return Err(MetadataError::Failed("a reply could not be decoded")),
                 };
+                if is_damaged && self.turn::<A>(group).asks_only(&useless) {
+                    let reason = "a small object is damaged on every replica that is up";
+                    return Err(MetadataError::Unavailable { group, reason });
+                }
                 let may_elect = is_silent && !self.is_down(group);
                 next = if may_elect { turn.missed_in_silence() } else { turn.missed(target, leader) };
                 self.learn(group, |known| known.leader = leader.filter(|leader| *leader != target));

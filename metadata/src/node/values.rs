@@ -19,22 +19,22 @@ const ASK_LIMIT: Duration = Duration::from_secs(2);
 
 pub(super) async fn repair(node: &MetadataNode, map: &ClusterMap, group: &Group, replica: &Replica) {
     for other in group.voters.iter().chain(&group.learners).filter(|other| other.node != replica.id.node) {
-        let keys = replica.state().damaged_values(KEYS_MAX);
-        if keys.is_empty() {
-            return;
-        }
-        let question = Question::Values { group: replica.group, keys };
-        let Some(Answer::Values(rows)) = ask_other(node, map, other.node, &question, ASK_LIMIT).await else {
-            continue;
-        };
-        let state = replica.state_shared();
-        // A store that fails logs that itself.
-        let repairing = node.shared.query_pool.run(move || {
-            rows.iter().filter(|(key, value)| matches!(state.repair_value(key, value), Ok(true))).count()
-        });
-        if let Ok(objects @ 1..) = repairing.await {
-            let (group, from) = (replica.group, other.node);
-            tracing::warn!(%group, %from, objects, "repaired damaged small objects; check the metadata disk");
+        // All of them, because the first ones may be damaged on every replica. The store limits their number.
+        for keys in replica.state().damaged_values(usize::MAX).chunks(KEYS_MAX) {
+            let question = Question::Values { group: replica.group, keys: keys.to_vec() };
+            let Some(Answer::Values(rows)) = ask_other(node, map, other.node, &question, ASK_LIMIT).await
+            else {
+                break;
+            };
+            let state = replica.state_shared();
+            // A store that fails logs that itself.
+            let repairing = node.shared.query_pool.run(move || {
+                rows.iter().filter(|(key, value)| matches!(state.repair_value(key, value), Ok(true))).count()
+            });
+            if let Ok(objects @ 1..) = repairing.await {
+                let (group, from) = (replica.group, other.node);
+                tracing::warn!(%group, %from, objects, "repaired damaged small objects; check the metadata disk");
+            }
         }
     }
 }
