@@ -68,7 +68,7 @@ impl StateSnapshot {
         self.position.as_ref()
     }
 
-    /// The next piece; `None` after the last.
+    /// The next piece; `None` after the last. After a damaged value, the next call reads the same rows again.
     pub fn next_piece(&mut self) -> Result<Option<Vec<u8>>, StateError> {
         loop {
             let mut range = match (self.range.take(), self.next.clone()) {

@@ -71,6 +71,16 @@ def test_replicas_with_different_damage_repair_each_other(ashlar):
         cluster.cli("backup", "metadata", cluster.folder / "backup")
 
 
+def test_a_backup_that_finds_damage_waits_for_its_repair(ashlar):
+    with Cluster(ashlar) as cluster:
+        fill(cluster)
+        for number, node in enumerate(cluster.nodes):
+            damage(node, number)
+        cluster.cli("backup", "metadata", cluster.folder / "backup")
+        copied = b"".join(file.read_bytes() for file in (cluster.folder / "backup").glob("*.tables"))
+        assert [copied.count(body) for body in BODIES] == [1] * len(BODIES)
+
+
 def test_replicas_that_an_append_stops_still_repair_their_source(ashlar):
     with Cluster(ashlar) as cluster:
         s3 = fill(cluster)

@@ -7,7 +7,11 @@
 //! that has not changed is not copied again; of one that was fetched from another node, the time.
 
 use super::{MetadataNode, files, recover::Pieces, reinstall};
-use ashlar_catalog::{query::Query, state::StateSnapshot};
+use ashlar_catalog::{
+    query::Query,
+    state::{StateError, StateSnapshot},
+};
+use ashlar_kv::KvError;
 use ashlar_runtime::{ClockExt, Disk, DiskFile, OpenMode};
 use ashlar_types::{GroupId, NodeId, ReplicaId};
 use std::{
@@ -20,6 +24,8 @@ use std::{
 /// For the question whether the tables here hold all that was acknowledged.
 const RECENT_WITHIN: Duration = Duration::from_secs(10);
 const RECENT_PAUSE: Duration = Duration::from_millis(100);
+/// The wait for the repair of damaged small objects, in steps of `RECENT_PAUSE`.
+const REPAIR_PAUSES_MAX: u32 = 100;
 /// The node that a backup names as the asker. It gets only tables with all acknowledged changes.
 pub(super) const BACKUP: NodeId = NodeId(0);
 /// Only a restore or a recovery raises the write epoch beyond these bits.
@@ -60,18 +66,10 @@ impl MetadataNode {
     /// Copies a group as it is now, with everything acknowledged before. Long calls of the disk go to a thread of their own.
     /// An existing file is only ever replaced by a rename, so a copy that fails leaves an earlier backup as it was.
     pub async fn copy(self: &Arc<Self>, group: GroupId, dir: PathBuf, kept: Kept) -> io::Result<Copy> {
-        let Export { name, pieces } = self.export_through(group, &dir).await?;
+        let export = self.export_through(group, &dir).await?;
         let disk = Arc::clone(&self.shared.env.disk);
-        let copying = self.shared.query_pool.run(move || {
-            let path = dir.join(&name);
-            if let Ok(file) = disk.open(&path, OpenMode::Read)
-                && (kept == Kept::Trusted || is_sound(&*disk, &path))
-            {
-                return Ok(Copy { group, name, bytes: file.len()?, kept: true });
-            }
-            write(&*disk, &dir, group, name, pieces)
-        });
-        copying.await.map_err(io::Error::other)?
+        let copying = Copying { disk, dir, group, kept, export, written: None };
+        Ok(self.with_repairs(copying, Copying::resume).await?.0)
     }
 
     /// Like `copy`, for a caller that writes the file elsewhere.
@@ -82,13 +80,33 @@ impl MetadataNode {
 
     /// The next bytes of the export's file; `None` at its end.
     #[ashlar_runtime::boxed]
-    pub async fn read_export(&self, mut export: Export) -> io::Result<Option<(Vec<u8>, Export)>> {
-        let reading = self.shared.query_pool.run(move || {
+    pub async fn read_export(&self, export: Export) -> io::Result<Option<(Vec<u8>, Export)>> {
+        let read = |export: &mut Export| {
             let Some(piece) = export.pieces.next().transpose()? else { return Ok(None) };
             let len = u32::try_from(piece.len()).map_err(io::Error::other)?;
-            Ok(Some(([&len.to_le_bytes(), piece.as_slice()].concat(), export)))
-        });
-        reading.await.map_err(io::Error::other)?
+            Ok(Some([&len.to_le_bytes(), piece.as_slice()].concat()))
+        };
+        let (bytes, export) = self.with_repairs(export, read).await?;
+        Ok(bytes.map(|bytes| (bytes, export)))
+    }
+
+    /// Runs a step on a thread. If it finds a damaged small object, it runs again until the replica has repaired that.
+    async fn with_repairs<S: Send + 'static, T: Send + 'static>(
+        &self,
+        mut state: S,
+        step: fn(&mut S) -> io::Result<T>,
+    ) -> io::Result<(T, S)> {
+        let mut pauses = 0;
+        loop {
+            let running = self.shared.query_pool.run(move || (step(&mut state), state));
+            let result;
+            (result, state) = running.await.map_err(io::Error::other)?;
+            match result {
+                Err(error) if is_damaged_value(&error) && pauses < REPAIR_PAUSES_MAX => pauses += 1,
+                result => return Ok((result?, state)),
+            }
+            self.shared.env.clock.sleep(RECENT_PAUSE).await;
+        }
     }
 
     /// Waits for an election, such as the one after a start.
@@ -151,27 +169,50 @@ fn pieces_of(mut snapshot: StateSnapshot) -> impl Iterator<Item = io::Result<Vec
     std::iter::from_fn(move || snapshot.next_piece().map_err(io::Error::other).transpose())
 }
 
-fn write(
-    disk: &dyn Disk,
-    dir: &Path,
+fn is_damaged_value(error: &io::Error) -> bool {
+    let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
+    matches!(cause, Some(StateError::Kv(KvError::DamagedValues { .. })))
+}
+
+struct Copying {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
     group: GroupId,
-    name: String,
-    pieces: impl Iterator<Item = io::Result<Vec<u8>>>,
-) -> io::Result<Copy> {
-    let new = dir.join(format!("{name}.new"));
-    let file = disk.open(&new, OpenMode::Create)?;
-    file.truncate(0)?;
-    let mut bytes = 0;
-    for piece in pieces {
-        let piece = piece?;
-        let len = u32::try_from(piece.len()).map_err(io::Error::other)?;
-        file.write_parts_at(&[&len.to_le_bytes(), &piece], bytes)?;
-        bytes += 4 + u64::from(len);
+    kept: Kept,
+    export: Export,
+    /// The new file and its length.
+    written: Option<(Box<dyn DiskFile>, u64)>,
+}
+
+impl Copying {
+    /// After a piece that could not be read, the next call continues with that piece.
+    fn resume(&mut self) -> io::Result<Copy> {
+        let (disk, group, name) = (&*self.disk, self.group, self.export.name.clone());
+        let (path, new) = (self.dir.join(&name), self.dir.join(format!("{name}.new")));
+        let (file, bytes) = match &mut self.written {
+            Some(written) => written,
+            None => {
+                if let Ok(file) = disk.open(&path, OpenMode::Read)
+                    && (self.kept == Kept::Trusted || is_sound(disk, &path))
+                {
+                    return Ok(Copy { group, name, bytes: file.len()?, kept: true });
+                }
+                let file = disk.open(&new, OpenMode::Create)?;
+                file.truncate(0)?;
+                self.written.insert((file, 0))
+            }
+        };
+        for piece in &mut self.export.pieces {
+            let piece = piece?;
+            let len = u32::try_from(piece.len()).map_err(io::Error::other)?;
+            file.write_parts_at(&[&len.to_le_bytes(), &piece], *bytes)?;
+            *bytes += 4 + u64::from(len);
+        }
+        file.sync_data()?;
+        disk.rename(&new, &path)?;
+        disk.sync_dir(&self.dir)?;
+        Ok(Copy { group, name, bytes: *bytes, kept: false })
     }
-    file.sync_data()?;
-    disk.rename(&new, &dir.join(&name))?;
-    disk.sync_dir(dir)?;
-    Ok(Copy { group, name, bytes, kept: false })
 }
 
 /// Reads the file of a copy, and checks it against its digest.
