@@ -2,10 +2,7 @@
 
 use crate::{settings::Settings, trust::Trust};
 use ashlar_runtime::Env;
-use rustls::{
-    ClientConfig,
-    crypto::{CryptoProvider, aws_lc_rs, ring},
-};
+use rustls::ClientConfig;
 use std::sync::Arc;
 
 #[derive(Clone)]
@@ -26,10 +23,7 @@ impl Outbound {
 
     /// The TLS setup for any protocol. `host` selects the client certificate.
     pub fn tls(&self, trust: &Trust, host: &str) -> ClientConfig {
-        // The ciphers of aws-lc are faster: decision 0010.
-        let cipher_suites = aws_lc_rs::DEFAULT_CIPHER_SUITES.to_vec();
-        let provider = CryptoProvider { cipher_suites, ..ring::default_provider() };
-        let config = ClientConfig::builder_with_provider(Arc::new(provider))
+        let config = ClientConfig::builder_with_provider(Arc::new(ashlar_ciphers::provider()))
             .with_safe_default_protocol_versions()
             .expect("ring supports the default versions")
             .dangerous()

@@ -250,11 +250,11 @@ fn finish(mut config: ClientConfig) -> ClientConfig {
     config
 }
 
-/// The ciphers are those of aws-lc, which is faster than ring with AVX-512. AES-128 is a tenth faster than AES-256.
+/// AES-128 comes first, because it is a tenth faster than AES-256.
 fn provider() -> CryptoProvider {
-    let mut cipher_suites = rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.to_vec();
-    cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
-    CryptoProvider { cipher_suites, ..rustls::crypto::ring::default_provider() }
+    let mut provider = ashlar_ciphers::provider();
+    provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    provider
 }
 
 /// Certificates are held against this node's wall clock.

@@ -13,23 +13,24 @@ use std::{
 };
 
 /// Folder of a crate, and the folders that its normal and build dependencies may come from.
-const ARROWS: [(&str, &[&str]); 29] = [
+const ARROWS: [(&str, &[&str]); 30] = [
     ("types", &[]),
     ("allocator", &[]),
+    ("ciphers", &[]),
     ("erasure", &[]),
     ("hashing", &["types", "runtime"]),
     ("runtime", &["types"]),
     ("placement", &["types"]),
     ("proto", &["types"]),
-    ("rpc", &["types", "proto", "runtime"]),
+    ("rpc", &["types", "ciphers", "proto", "runtime"]),
     ("storage", &["types", "runtime", "hashing"]),
     ("storage/schedules", &["types", "runtime", "hashing"]),
     ("kv", &["runtime"]),
     ("catalog", &["types", "kv", "hashing", "placement", "runtime"]),
     ("metadata", &["types", "kv", "catalog", "hashing", "placement", "runtime", "proto", "rpc"]),
     ("datapath", &["types", "erasure", "hashing", "placement", "catalog", "runtime"]),
-    ("s3api", &["types", "runtime", "hashing", "proto"]),
-    ("outbound", &["runtime"]),
+    ("s3api", &["types", "ciphers", "runtime", "hashing", "proto"]),
+    ("outbound", &["ciphers", "runtime"]),
     ("s3client", &["types", "runtime", "outbound"]),
     ("preflight", &["runtime"]),
     ("console", &["types", "runtime", "hashing", "proto", "s3api", "member"]),
@@ -104,7 +105,7 @@ const ARROWS: [(&str, &[&str]); 29] = [
     ),
     ("node", LIBRARIES),
     ("bench", &["types", "runtime", "outbound", "s3client"]),
-    ("bench/floor", &["types", "allocator", "erasure", "hashing", "runtime", "proto", "rpc"]),
+    ("bench/floor", &["types", "allocator", "ciphers", "erasure", "hashing", "runtime", "proto", "rpc"]),
     ("sim", SIMULATED),
     ("sim/whole", WHOLE),
     ("cluster-tests", &["types", "bench"]),

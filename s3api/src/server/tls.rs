@@ -65,9 +65,7 @@ impl ServerCertificate {
             .collect::<Result<_, _>>()
             .map_err(CertificateError::Damaged)?;
         let first = chain.first().ok_or(CertificateError::NoCertificate)?;
-        // The ciphers of aws-lc are faster: decision 0010.
-        let cipher_suites = rustls::crypto::aws_lc_rs::DEFAULT_CIPHER_SUITES.to_vec();
-        let provider = Arc::new(CryptoProvider { cipher_suites, ..rustls::crypto::ring::default_provider() });
+        let provider = Arc::new(ashlar_ciphers::provider());
         let expires = expiry(first, &provider).map_err(CertificateError::Unusable)?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(CertificateError::NoKey)?;
         let time = Arc::new(Wall(Arc::clone(clock)));
