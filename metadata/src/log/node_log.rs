@@ -28,8 +28,8 @@ pub struct LogOptions {
     /// Of the first one; each one made later has twice the length of the one before. Default 4 MiB: most nodes of a test
     /// or a small cluster never need more.
     pub first_segment_bytes: u64,
-    /// Flushed entries kept in memory, of all replicas together, for followers and for applying. Default 64 MiB: seconds
-    /// of a busy node.
+    /// Flushed entries kept in memory, of all replicas together, for followers, applying and the archive. Default
+    /// 64 MiB: seconds of a busy node.
     pub cache_bytes: usize,
     /// Bytes of records that may wait for the next batch; who appends more waits. Default 8 MiB: a batch takes a few
     /// milliseconds.

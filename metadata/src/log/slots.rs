@@ -53,6 +53,8 @@ pub(super) struct Slots {
     uncached: usize,
     cached_bytes: usize,
     bytes: u64,
+    /// The metadata archive will read the entries after this index.
+    pub(super) archived: Option<u64>,
 }
 
 impl Slots {
@@ -60,7 +62,7 @@ impl Slots {
     pub(super) fn found(slots: impl IntoIterator<Item = Slot>) -> Self {
         let slots: VecDeque<Slot> = slots.into_iter().collect();
         let bytes = slots.iter().map(|slot| u64::from(slot.len)).sum();
-        Self { uncached: slots.len(), cached_bytes: 0, bytes, slots }
+        Self { uncached: slots.len(), cached_bytes: 0, bytes, slots, archived: None }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -70,6 +72,10 @@ impl Slots {
     /// Of the records of all kept entries.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    pub(super) fn cached_bytes(&self) -> usize {
+        self.cached_bytes
     }
 
     pub(super) fn first(&self) -> Option<&Slot> {
@@ -92,11 +98,13 @@ impl Slots {
         self.slots.push_back(slot);
     }
 
-    /// Forgets the bodies of the oldest flushed entries until the rest takes at most `limit` bytes of memory.
-    pub(super) fn evict(&mut self, flushed: BatchNumber, limit: usize) {
-        while self.cached_bytes > limit
+    /// Forgets the bodies of the oldest flushed entries until the rest takes at most `share` bytes of memory, or `most`
+    /// if none of the rest is archived.
+    pub(super) fn evict(&mut self, flushed: BatchNumber, share: usize, most: usize) {
+        while self.cached_bytes > share
             && let Some(slot) = self.slots.get_mut(self.uncached)
             && slot.is_flushed(flushed)
+            && (self.cached_bytes > most || self.archived.is_none_or(|archived| slot.id.index <= archived))
         {
             self.cached_bytes -= slot.cached_bytes();
             slot.cached = None;
@@ -168,9 +176,9 @@ mod tests {
         let mut slots = Slots::default();
         (5..15).for_each(|index| push(&mut slots, index));
         (5..13).for_each(|index| place(&mut slots, index));
-        slots.evict(BatchNumber(6), 30);
+        slots.evict(BatchNumber(6), 30, 30);
         assert_eq!(cached(&slots), [7, 8, 9, 10, 11, 12, 13, 14], "7.. are not flushed");
-        slots.evict(BatchNumber(20), 10);
+        slots.evict(BatchNumber(20), 10, 10);
         assert_eq!(cached(&slots), [13, 14], "13 has no place yet");
         let mut dropped = Vec::new();
         slots.purge(6, |slot| dropped.push(slot.id.index));
@@ -193,7 +201,7 @@ mod tests {
             push(&mut slots, index);
             place(&mut slots, index);
         }
-        slots.evict(BatchNumber(1000), 2000);
+        slots.evict(BatchNumber(1000), 2000, 2000);
         assert_eq!(cached(&slots), [997, 998, 999]);
     }
 

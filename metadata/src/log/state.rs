@@ -453,13 +453,18 @@ impl State {
                 self.space.add_live(*to);
             }
         }
-        let limit = cache_bytes / self.replicas.len().max(1);
-        for key in batch.sections.keys() {
-            if let Some(replica) = self.replicas.get_mut(key) {
-                replica.slots.evict(batch.number, limit);
-            }
-        }
+        self.evict(cache_bytes);
         self.space.release(batch.oldest);
+    }
+
+    /// Replicas have equal shares of the cache. Entries that wait for the archive may also use what other replicas leave
+    /// free: the log is written past the page cache, so the archive would read them all from the device.
+    fn evict(&mut self, cache_bytes: usize) {
+        let share = cache_bytes / self.replicas.len().max(1);
+        let sizes = self.replicas.values().map(|replica| replica.slots.cached_bytes());
+        let taken: usize = sizes.clone().filter(|bytes| *bytes <= share).sum();
+        let most = (cache_bytes - taken) / sizes.filter(|bytes| *bytes > share).count().max(1);
+        self.replicas.values_mut().for_each(|replica| replica.slots.evict(self.flushed, share, most));
     }
 
     /// Marks the log as failed and returns the pending calls to notify.

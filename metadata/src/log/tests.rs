@@ -36,7 +36,7 @@ pub(super) fn entries(term: u64, range: std::ops::Range<u64>) -> Vec<RaftEntry> 
     range.map(|index| entry(term, index)).collect()
 }
 
-fn nothing_to_do() -> BeforePurge {
+pub(super) fn nothing_to_do() -> BeforePurge {
     Arc::new(|| Ok(()))
 }
 
@@ -50,7 +50,11 @@ fn small() -> LogOptions {
     }
 }
 
-fn replica(log: &NodeLog, group: GroupId, before_purge: BeforePurge) -> Result<LogStore, LogError> {
+pub(super) fn replica(
+    log: &NodeLog,
+    group: GroupId,
+    before_purge: BeforePurge,
+) -> Result<LogStore, LogError> {
     let pool = Pool::new(&Env::real().tasks, "log-test", 1, 16);
     log.replica(group, 1, pool, before_purge)
 }

@@ -35,7 +35,9 @@ impl LogStore {
         let mut state = self.shared().lock();
         let mut kept = lock(&self.0.kept);
         kept.after = index;
-        let (Some(delayed), Ok(replica)) = (kept.delayed, state.replica(self.0.key)) else { return };
+        let Ok(replica) = state.replica(self.0.key) else { return };
+        replica.slots.archived = index;
+        let Some(delayed) = kept.delayed else { return };
         if let Some(purge) =
             kept.limit(&replica.slots, delayed).filter(|purge| replica.purged() < Some(*purge))
         {
@@ -50,7 +52,45 @@ impl LogStore {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::{slots::Slot, tests::id};
+    use crate::log::{
+        LogOptions, NodeLog,
+        slots::Slot,
+        tests::{entries, id, nothing_to_do, replica},
+    };
+    use ashlar_runtime::Env;
+    use ashlar_types::GroupId;
+    use openraft::storage::RaftLogStorageExt;
+
+    /// Returns how many entries of each store are cached afterwards.
+    async fn append(stores: &mut [LogStore], to: usize, indexes: std::ops::Range<u64>) -> Vec<usize> {
+        stores[to].blocking_append(entries(1, indexes)).await.unwrap();
+        let cached = |store: &LogStore| {
+            let mut state = store.shared().lock();
+            let slots = state.replica(store.0.key).unwrap().slots.range(0..u64::MAX);
+            slots.filter(|slot| slot.cached.is_some()).count()
+        };
+        stores.iter().map(cached).collect()
+    }
+
+    #[tokio::test]
+    async fn entries_that_wait_for_the_archive_borrow_the_unused_cache() {
+        let dir = tempfile::tempdir().unwrap();
+        // An entry takes 568 bytes, so the cache has room for 40.
+        let options = LogOptions { cache_bytes: 40 * 568 + 100, ..LogOptions::default() };
+        let log = NodeLog::open(&Env::real(), dir.path(), options).unwrap();
+        let mut stores = [1, 2, 3, 4].map(|group| replica(&log, GroupId(group), nothing_to_do()).unwrap());
+        assert_eq!(append(&mut stores, 0, 0..20).await, [10, 0, 0, 0], "without an archive");
+        stores[0].keep_after(Some(14));
+        assert_eq!(append(&mut stores, 0, 20..40).await, [25, 0, 0, 0]);
+        assert_eq!(append(&mut stores, 0, 40..80).await, [40, 0, 0, 0], "the whole cache");
+        assert_eq!(append(&mut stores, 1, 0..8).await, [32, 8, 0, 0], "another replica needs its share");
+        stores[0].keep_after(Some(79));
+        assert_eq!(append(&mut stores, 1, 8..9).await, [10, 9, 0, 0], "all are archived");
+        for store in stores {
+            store.close().await;
+        }
+        log.close().await;
+    }
 
     /// The last entry that is purged when Raft asks for all of a log, and the archive has ten entries.
     fn purged(entries: usize, len: u32) -> Option<u64> {
