@@ -177,7 +177,7 @@ impl OfflineDrive {
                 },
                 written: segment.written,
                 live: segment.live,
-                dead: segment.dead(),
+                dead: segment.dead() - segment.returned(self.drive.segment_bytes),
                 allocated: segment.allocated,
             };
             tables.segments.values().map(report).collect()

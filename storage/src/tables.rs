@@ -73,8 +73,8 @@ impl Segment {
     }
 
     /// Bytes of holes that no longer count as used: those of extents that could not be emptied.
-    fn returned(&self, segment_bytes: u64) -> u64 {
-        if self.kind != SegmentKind::Extents || !self.is_mostly_dead() {
+    pub(crate) fn returned(&self, segment_bytes: u64) -> u64 {
+        if self.kind != SegmentKind::Extents || self.using != Use::Sealed || !self.is_mostly_dead() {
             return 0;
         }
         segment_bytes.saturating_sub(self.allocated).min(self.dead().saturating_sub(self.pending_bytes))
