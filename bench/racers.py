@@ -27,7 +27,7 @@ class Certificate:
     key: Path
 
     @classmethod
-    def create(cls, folder: Path) -> "Certificate":
+    def create(cls, folder: Path) -> Certificate:
         # The names are those that MinIO looks for.
         made = cls(folder / "CAs/authority.crt", folder / "public.crt", folder / "private.key")
         made.authority.parent.mkdir(parents=True)

@@ -8,15 +8,13 @@ runs:
       run: |
         # The checkout belongs to another user. Without this, a release build would not know its commit.
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
-        apt-get update
-        apt-get install -y --no-install-recommends python3-venv
         rustup toolchain install
     - uses: mamba-org/setup-micromamba@v2
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
-    # Debian 12 has Node.js 18, which is too old for the tests' OpenID provider.
+    # Debian 12 has older versions.
     - shell: bash
       run: |
-        micromamba create -y -q -p /opt/node -c conda-forge nodejs=22
-        ln -s /opt/node/bin/{node,npm,npx} /usr/local/bin/
+        micromamba create -y -q -p /opt/languages -c conda-forge nodejs=26 python=3.15 pip
+        ln -s /opt/languages/bin/{node,npm,npx,python3} /usr/local/bin/

@@ -1,6 +1,6 @@
 module ashlar/cluster-tests/python/clients/aws-sdk-go-v2
 
-go 1.24
+go 1.27
 
 require (
 	github.com/aws/aws-sdk-go-v2 v1.49.0
