@@ -18,7 +18,7 @@ jobs:
     timeout-minutes: 180
     # The tests need Debian's packages, and root with mounts, tracing and namespaces. The image brings rustup.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: >-
         --privileged --init --volume /dev:/dev
         --volume /usr/local/lib/android:/unused/android --volume /usr/share/dotnet:/unused/dotnet

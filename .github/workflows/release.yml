@@ -15,7 +15,7 @@ jobs:
     # Debian 12 determines the glibc that the binary needs, and the libraries of the image. Training needs a network
     # namespace.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4

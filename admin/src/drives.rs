@@ -56,7 +56,7 @@ pub(crate) async fn retire(admin: &Admin, request: wire::RetireRequest) -> Resul
     })?;
     // What is removed is absent already, and what is drained stays readable: the margin does not change.
     let now = verdict(running);
-    let few = domains::too_few(&running.map.borrow(), Some(NodeId(node)).filter(|_| step != Step::Keep));
+    let few = domains::too_few(&running.map.borrow(), (step != Step::Keep).then_some(NodeId(node)));
     let down = awaited_drives(running, &running.map.borrow()).filter(|_| step == Step::Drain);
     let wait = down.map(|drives| format!("the drain may have to wait for {drives}"));
     let unchanged = cost.was_out.then(|| "it is already out of the cluster; nothing changes".to_owned());

@@ -128,7 +128,7 @@ impl Allowance {
 
     fn take_within(&self, limit: u64, len: u64) -> bool {
         let more = |taken: u64| taken.checked_add(len).filter(|taken| *taken <= limit);
-        self.taken.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
+        self.taken.try_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok()
     }
 
     pub(crate) fn is_used_up(&self) -> bool {

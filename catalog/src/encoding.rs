@@ -22,7 +22,7 @@ pub enum DecodeError {
     #[error("unknown format version {0}")]
     UnknownVersion(u8),
     #[error("malformed record")]
-    Malformed(#[source] postcard::Error),
+    Malformed(#[source] postcard::DeserializerError<postcard::UnexpectedEnd, std::convert::Infallible>),
     #[error("{0} unexpected bytes after the record")]
     TrailingBytes(usize),
     #[error("malformed fields after the record")]
@@ -68,15 +68,16 @@ impl Row for ashlar_placement::ClusterMap {}
 
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     // Counting first is cheaper than growing by copies.
-    let len = postcard::experimental::serialized_size(value).unwrap_or(0);
+    let len = postcard::serialized_size(value).unwrap_or(0);
     encode_after(Vec::with_capacity(1 + len), value)
 }
 
 /// What [`encode`] gives, behind bytes that are there already.
 pub fn encode_after<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Vec<u8> {
     bytes.push(FORMAT_VERSION);
-    postcard::to_extend(value, bytes)
-        .expect("our types have lengths known in advance, and a vector takes all bytes")
+    postcard::to_extend(value, &mut bytes)
+        .expect("our types have lengths known in advance, and a vector takes all bytes");
+    bytes
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {

@@ -30,7 +30,9 @@ impl Library {
             Self::AwsLc => aws_lc_rs::DEFAULT_CIPHER_SUITES,
             Self::Ring => ring::DEFAULT_CIPHER_SUITES,
         };
-        CryptoProvider { cipher_suites: suites.to_vec(), ..ring::default_provider() }
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange, which is not offered yet")]
+        let base = ring::default_provider();
+        CryptoProvider { cipher_suites: suites.to_vec(), ..base }
     }
 }
 

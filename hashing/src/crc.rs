@@ -47,20 +47,32 @@ macro_rules! crc {
 
 crc!(
     /// Incremental CRC-64/NVME, the checksum of units, blobs and objects.
-    Crc64Nvme(u64), crc64nvme, combine_crc64nvme,
-    CrcAlgorithm::Crc64Nvme, CRC64_NVME(0x9a6c_9329_ac4b_c9b5), wide
+    Crc64Nvme(u64),
+    crc64nvme,
+    combine_crc64nvme,
+    CrcAlgorithm::Crc64Nvme,
+    CRC64_NVME(0x9a6c_9329_ac4b_c9b5),
+    wide
 );
 
 crc!(
     /// Incremental CRC-32 (ISO-HDLC).
-    Crc32(u32), crc32, combine_crc32,
-    CrcAlgorithm::Crc32IsoHdlc, CRC32_ISO_HDLC(0xedb8_8320), |_: &[u8]| None
+    Crc32(u32),
+    crc32,
+    combine_crc32,
+    CrcAlgorithm::Crc32IsoHdlc,
+    CRC32_ISO_HDLC(0xedb8_8320),
+    |_: &[u8]| None
 );
 
 crc!(
     /// Incremental CRC-32C (iSCSI, Castagnoli).
-    Crc32c(u32), crc32c, combine_crc32c,
-    CrcAlgorithm::Crc32Iscsi, CRC32_ISCSI(0x82f6_3b78), |_: &[u8]| None
+    Crc32c(u32),
+    crc32c,
+    combine_crc32c,
+    CrcAlgorithm::Crc32Iscsi,
+    CRC32_ISCSI(0x82f6_3b78),
+    |_: &[u8]| None
 );
 
 /// Shorter runs take less time without folding.

@@ -4,7 +4,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 pub(crate) fn pack<T: Serialize>(value: &T) -> Value {
-    let bytes = postcard::to_stdvec(value).expect("plain data serialises");
+    let bytes = postcard::to_vec(value).expect("plain data serialises");
     Value::String(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 

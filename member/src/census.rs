@@ -94,7 +94,7 @@ impl Position {
 
 impl Cursor {
     pub fn to_text(self) -> String {
-        let bytes = postcard::to_stdvec(&self).unwrap_or_default();
+        let bytes = postcard::to_vec(&self).unwrap_or_default();
         bytes.iter().map(|byte| format!("{byte:02x}")).collect()
     }
 

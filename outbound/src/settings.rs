@@ -94,7 +94,7 @@ impl Settings {
         if is_loopback(host) || self.no_proxy.contains(host) {
             None
         } else {
-            Matcher::builder().all(proxy).build().intercept(url)
+            Matcher::builder().all(proxy).build_lossy().intercept(url)
         }
     }
 

@@ -1,6 +1,5 @@
 //! Randomness: ids, salts, jitter and credentials.
 
-use rand::{TryRngCore, rngs::OsRng};
 use std::fmt::Debug;
 
 pub trait Rng: Debug + Send + Sync {
@@ -37,6 +36,6 @@ pub struct RealRng;
 
 impl Rng for RealRng {
     fn fill(&self, out: &mut [u8]) {
-        OsRng.try_fill_bytes(out).expect("the system's random source does not fail after boot");
+        getrandom::fill(out).expect("the system's random source does not fail after boot");
     }
 }

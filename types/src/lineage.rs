@@ -136,8 +136,8 @@ impl Lineage {
 
     pub(crate) fn to_text(&self) -> String {
         let bytes = match self.details == Details::default() {
-            true => postcard::to_stdvec(self),
-            false => postcard::to_stdvec(&(self, self.details)),
+            true => postcard::to_vec(self),
+            false => postcard::to_vec(&(self, self.details)),
         };
         STANDARD_NO_PAD.encode(bytes.expect("all its lengths are known"))
     }

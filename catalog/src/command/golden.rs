@@ -545,7 +545,10 @@ fn every_command_has_its_bytes() {
         let found: Vec<_> = tags.iter().filter(|(k, _)| *k == kind).filter_map(|(_, tag)| *tag).collect();
         assert_eq!(found, (0..=last).collect::<Vec<u8>>());
         let beyond = decode::<Command>(&[FORMAT_VERSION, kind, last + 1]);
-        assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
+        assert!(
+            matches!(beyond, Err(DecodeError::Malformed(postcard::DeserializerError::Custom(_)))),
+            "{beyond:?}"
+        );
     }
     assert_eq!(tags.iter().filter(|(kind, _)| *kind >= 2).count(), 5);
 }

@@ -338,7 +338,10 @@ fn every_question_has_its_bytes() {
     let retired = 23;
     assert_eq!(tags, (0..=69).filter(|tag| *tag != retired).collect::<Vec<u8>>(), "one of each, in order");
     let beyond = decode::<Query>(&[FORMAT_VERSION, 70]);
-    assert!(matches!(beyond, Err(DecodeError::Malformed(postcard::Error::SerdeDeCustom))), "{beyond:?}");
+    assert!(
+        matches!(beyond, Err(DecodeError::Malformed(postcard::DeserializerError::Custom(_)))),
+        "{beyond:?}"
+    );
     compare(questions());
 }
 

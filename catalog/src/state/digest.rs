@@ -48,8 +48,8 @@ impl From<[u8; 32]> for TableDigest {
 impl From<TableDigest> for [u8; 32] {
     fn from(digest: TableDigest) -> Self {
         let mut bytes = [0; 32];
-        for (bytes, word) in bytes.chunks_exact_mut(8).zip(digest.0) {
-            bytes.copy_from_slice(&word.to_le_bytes());
+        for (bytes, word) in bytes.as_chunks_mut().0.iter_mut().zip(digest.0) {
+            *bytes = word.to_le_bytes();
         }
         bytes
     }

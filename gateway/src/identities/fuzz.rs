@@ -57,7 +57,7 @@ fn only_an_issued_session_token_opens() {
 #[test]
 fn any_content_of_a_session_token_survives_sealing() {
     let secret = Secret("cluster".into());
-    let seeds = tokens().map(|token| postcard::to_stdvec(&token).unwrap());
+    let seeds = tokens().map(|token| postcard::to_vec(&token).unwrap());
     fuzz("session_content", Format::Binary, &seeds, 5000, |input| {
         let Ok(token) = postcard::from_bytes::<Token>(input) else { return Ok(false) };
         let (text, secret_key) = token.seal(&secret, ACCESS_KEY, &FixedRng(7));

@@ -139,7 +139,7 @@ fn person(jwt: &Jwt<'_>, oidc: &wire::OidcProvider) -> S3Result<Person> {
             .map(|name| name.trim().to_owned())
             .collect(),
         claims: claims
-            .map(|(key, values)| (key.clone(), Some(values).filter(|_| !is_withheld(&key))))
+            .map(|(key, values)| (key.clone(), (!is_withheld(&key)).then_some(values)))
             .filter(|(_, values)| !values.as_ref().is_some_and(Vec::is_empty))
             .collect(),
         groups,

@@ -63,7 +63,7 @@ impl Token {
         let (key, secret_key) = keys(secret, access_key);
         let mut nonce = [0; NONCE_LEN];
         rng.fill(&mut nonce);
-        let mut sealed = postcard::to_stdvec(self).expect("a vector takes all bytes");
+        let mut sealed = postcard::to_vec(self).expect("a vector takes all bytes");
         key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from([VERSION]), &mut sealed)
             .expect("a token is short");
         (URL_SAFE_NO_PAD.encode([&[VERSION][..], &nonce, &sealed].concat()), secret_key)
@@ -130,7 +130,7 @@ mod tests {
     #[test]
     fn a_token_has_its_bytes() {
         let expected = b"\x03\x06canary\x03\xac\x02\x00\x01K\x07\x07\x07\x07\x07\x07\x07\x07\x01\x01a";
-        assert_eq!(postcard::to_stdvec(&token()).unwrap(), expected);
+        assert_eq!(postcard::to_vec(&token()).unwrap(), expected);
     }
 
     #[test]

@@ -104,7 +104,7 @@ impl JoinToken {
             return None;
         }
         let mut fingerprint = [0; 32];
-        for (byte, pair) in fingerprint.iter_mut().zip(digits.chunks_exact(2)) {
+        for (byte, pair) in fingerprint.iter_mut().zip(digits.as_chunks::<2>().0) {
             *byte = u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()?;
         }
         Some(Self { secret: secret.to_owned(), authority: Fingerprint(fingerprint) })

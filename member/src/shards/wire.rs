@@ -19,8 +19,9 @@ use tonic::{
 const FORMAT_VERSION: u8 = 1;
 
 pub fn encode<T: Serialize>(value: &T) -> Bytes {
-    let start = vec![FORMAT_VERSION];
-    Bytes::from(postcard::to_extend(value, start).expect("plain data serialises into memory"))
+    let mut start = vec![FORMAT_VERSION];
+    postcard::to_extend(value, &mut start).expect("plain data serialises into memory");
+    Bytes::from(start)
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Status> {

@@ -59,6 +59,7 @@ async fn within<T>(
     env.clock.timeout(time, work).await.unwrap_or(Err(io::ErrorKind::TimedOut.into()))
 }
 
+#[expect(clippy::result_large_err, reason = "called once for each peer")]
 async fn measure(env: &Env, system: &System, peer: &Address) -> Result<Measured, Answer> {
     let found = within(env, ANSWER_TIME, tokio::net::lookup_host((peer.host.as_str(), peer.port))).await;
     let found = found.map_err(|error| Answer::Nameless(error.to_string()))?.next();

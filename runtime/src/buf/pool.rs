@@ -90,7 +90,7 @@ impl Drop for PooledBuf {
         let buf = std::mem::take(&mut self.buf);
         let Shared { idle_max_bytes, idle_bytes, idle } = &*self.pool.0;
         let with_it = |bytes: usize| Some(bytes + buf.len()).filter(|bytes| bytes <= idle_max_bytes);
-        if idle_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, with_it).is_ok() {
+        if idle_bytes.try_update(Ordering::Relaxed, Ordering::Relaxed, with_it).is_ok() {
             lock(idle.local()).entry(buf.len()).or_default().push(buf);
         }
     }

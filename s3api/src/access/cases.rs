@@ -100,7 +100,7 @@ fn allowed(case: &Case) -> Result<bool, String> {
         identity: &identity,
         policies: &policies,
         limits: &[],
-        bucket: Some(&world.bucket).filter(|_| row.level != crate::table::Level::Service),
+        bucket: (row.level != crate::table::Level::Service).then_some(&world.bucket),
         key: key.as_ref(),
         operation: row.operation,
         version: query.get("versionId"),

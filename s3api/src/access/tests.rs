@@ -71,7 +71,7 @@ impl World {
             policies: &self.policies,
             limits: &self.limits,
             bucket: Some(&self.bucket),
-            key: Some(&self.key).filter(|_| of_object),
+            key: of_object.then_some(&self.key),
             operation: Operation::GetObject,
             version: None,
             key_is_free: false,

@@ -177,7 +177,7 @@ pub fn accounts(stored: &str, of: &Destination) -> Vec<String> {
 fn write(element: &Element, out: &mut String) {
     *out += &format!("<{}>", element.name());
     if element.elements().is_empty() {
-        *out += &quick_xml::escape::escape(element.text()).replace('\r', "&#xD;");
+        *out += &quick_xml::escape::escape(element.text());
     }
     element.elements().iter().filter(|child| !is_unset(child, element)).for_each(|child| write(child, out));
     // minio-go leaves out an empty value.

@@ -29,8 +29,8 @@ const TIME_MAX: u64 = 253_402_300_799_999;
 
 /// The value of [`HEADER`], and the front of the body.
 pub fn encode(message: &Message, envelope: Option<&Envelope>) -> (String, Bytes) {
-    let bytes = envelope
-        .map_or_else(|| postcard::to_stdvec(message), |envelope| postcard::to_stdvec(&(message, envelope)));
+    let bytes =
+        envelope.map_or_else(|| postcard::to_vec(message), |envelope| postcard::to_vec(&(message, envelope)));
     let bytes = bytes.expect("all its lengths are known");
     (describe(&bytes), bytes.into())
 }
@@ -40,7 +40,7 @@ fn describe(bytes: &[u8]) -> String {
 }
 
 pub(crate) fn encode_receipt(receipt: Receipt) -> Bytes {
-    postcard::to_stdvec(&receipt).expect("all its lengths are known").into()
+    postcard::to_vec(&receipt).expect("all its lengths are known").into()
 }
 
 pub fn decode_receipt(bytes: &[u8]) -> Option<Receipt> {
@@ -105,7 +105,7 @@ fn is_replica(replica: &Replica) -> bool {
         text.len() <= max && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'"')
     };
     let is_id = |id: ashlar_types::VersionId| crate::headers::version::parse(&id.to_string()).is_some();
-    postcard::experimental::serialized_size(replica).is_ok_and(|len| len <= TEXT_LEN_MAX)
+    postcard::serialized_size(replica).is_ok_and(|len| len <= TEXT_LEN_MAX)
         && is_id(origin.version_id)
         && is_word(origin.etag.as_str(), 128)
         && origin.checksum.as_ref().is_none_or(|whole| is_checksum(&whole.checksum))

@@ -119,18 +119,14 @@ pub fn parse(document: &[u8], limits: &Limits) -> Result<Element, XmlError> {
                 tree.start(&tag)?;
                 tree.end()?;
             }
-            Event::Text(text) => {
-                tree.text(&text.xml10_content().map_err(|_| XmlError::Malformed("text"))?)?
-            }
-            Event::CData(text) => {
-                tree.cdata(&text.xml10_content().map_err(|_| XmlError::Malformed("CDATA"))?)?;
-            }
+            Event::Text(text) => tree.text(&text.xml10_content())?,
+            Event::CData(text) => tree.cdata(&text.xml10_content())?,
             Event::GeneralRef(reference) => tree.cdata(resolve(&reference)?.encode_utf8(&mut [0; 4]))?,
             Event::Decl(declaration) => {
                 let utf8 = match declaration.encoding() {
                     None => true,
                     Some(Ok(name)) => {
-                        name.eq_ignore_ascii_case(b"utf-8") || name.eq_ignore_ascii_case(b"us-ascii")
+                        name.eq_ignore_ascii_case("utf-8") || name.eq_ignore_ascii_case("us-ascii")
                     }
                     Some(Err(_)) => false,
                 };
@@ -168,7 +164,7 @@ impl Tree<'_> {
         let mut element = Element { name: local_name(tag.name())?, ..Element::default() };
         for attribute in tag.attributes() {
             let attribute = attribute.map_err(|_| XmlError::Malformed("attribute"))?;
-            if attribute.value.contains(&b'<') {
+            if attribute.value.contains('<') {
                 return Err(XmlError::Malformed("attribute value"));
             }
             let name = local_name(attribute.key)?;
@@ -214,15 +210,15 @@ impl Tree<'_> {
 
 fn resolve(reference: &BytesRef<'_>) -> Result<char, XmlError> {
     let malformed = XmlError::Malformed("reference");
-    let name: &[u8] = reference.as_ref();
+    let name: &str = reference.as_ref();
     match name {
-        b"amp" => Ok('&'),
-        b"lt" => Ok('<'),
-        b"gt" => Ok('>'),
-        b"quot" => Ok('"'),
-        b"apos" => Ok('\''),
+        "amp" => Ok('&'),
+        "lt" => Ok('<'),
+        "gt" => Ok('>'),
+        "quot" => Ok('"'),
+        "apos" => Ok('\''),
         // quick-xml refuses these.
-        b"#0" | b"#x0" => Ok('\0'),
+        "#0" | "#x0" => Ok('\0'),
         _ => reference.resolve_char_ref().ok().flatten().ok_or(malformed),
     }
 }
@@ -230,11 +226,11 @@ fn resolve(reference: &BytesRef<'_>) -> Result<char, XmlError> {
 fn local_name(name: QName<'_>) -> Result<Box<str>, XmlError> {
     let malformed = XmlError::Malformed("name");
     // quick-xml takes everything up to white space for a name.
-    let legal = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-.:".contains(byte) || !byte.is_ascii();
-    if !name.as_ref().iter().all(legal) {
+    let legal = |c: char| c.is_ascii_alphanumeric() || "_-.:".contains(c) || !c.is_ascii();
+    if !name.as_ref().chars().all(legal) {
         return Err(malformed);
     }
-    let local = std::str::from_utf8(name.local_name().into_inner()).map_err(|_| malformed)?;
+    let local = name.local_name().into_inner();
     if local.is_empty()
         || local.starts_with(|c: char| c.is_ascii_digit() || c == '-' || c == '.')
         || local.contains(':')

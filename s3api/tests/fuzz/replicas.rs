@@ -70,7 +70,7 @@ fn send(front: &[u8], piece_len: usize) -> Result<(StatusCode, String, Option<Re
 
 pub(crate) fn run(input: &[u8]) -> Result<bool, String> {
     if let Some(receipt) = wire::decode_receipt(input) {
-        let bytes = postcard::to_stdvec(&receipt).map_err(|error| error.to_string())?;
+        let bytes = postcard::to_vec(&receipt).map_err(|error| error.to_string())?;
         if wire::decode_receipt(&bytes) != Some(receipt) {
             return Err(format!("{receipt:?} does not survive a round trip"));
         }

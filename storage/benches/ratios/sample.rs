@@ -70,7 +70,7 @@ impl Quota {
         let now = self.clock.monotonic();
         let ends = *self.ends.get_or_init(|| now + self.duration);
         let take = |left: u64| left.checked_sub(1);
-        (now < ends && self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok())
+        (now < ends && self.left.try_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok())
             .then_some(now)
     }
 

@@ -223,7 +223,7 @@ impl Body {
         if self.extents.len() > EXTENTS_MAX {
             return None;
         }
-        let meta = postcard::to_stdvec(&self.meta).ok()?;
+        let meta = postcard::to_vec(&self.meta).ok()?;
         let table: usize = self.units.iter().map(|unit| UNIT_LEN + 8 * unit.data.len()).sum();
         let mut out = Vec::with_capacity(8 + meta.len() + table + EXTENT_LEN * self.extents.len() + CRC_LEN);
         out.extend(u32::try_from(meta.len()).ok()?.to_le_bytes());

@@ -38,7 +38,7 @@ impl StarvedDisk {
     }
 
     fn check(&self) -> io::Result<()> {
-        let taken = self.left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+        let taken = self.left.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
         taken.map(drop).map_err(|_| io::Error::from_raw_os_error(EMFILE))
     }
 }

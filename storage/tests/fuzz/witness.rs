@@ -105,7 +105,7 @@ fn describe(witness: &mut Witness, header: &[u8], behind: &[u8]) -> Option<()> {
         _ => false,
     };
     let end = |extent: &[u8]| number(extent, 16, 8).saturating_add(number(extent, 24, 8));
-    let extents = body.get(row..body.len() - 8).unwrap_or_default().chunks_exact(32);
+    let extents = body.get(row..body.len() - 8).unwrap_or_default().as_chunks::<32>().0.iter();
     witness.extents = extents.map(|extent| (number(extent, 0, 8), end(extent))).collect();
     let payload_end = if witness.is_small() { body_len.checked_add(payload_len)? } else { body_len };
     let payload = behind.get(body_len..payload_end);

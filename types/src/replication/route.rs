@@ -122,7 +122,7 @@ impl From<Rules> for Stored {
         let (has_later_fields, Rules { rules, mut author, routes }) = (all.has_later_fields(), all);
         if has_later_fields {
             let later: Later = (routes, rules.iter().map(|rule| (rule.deletes, rule.is_pair)).collect());
-            let bytes = postcard::to_stdvec(&later).expect("all its lengths are known");
+            let bytes = postcard::to_vec(&later).expect("all its lengths are known");
             author.limits.push(format!("{LATER}{}", STANDARD_NO_PAD.encode(bytes)));
         }
         Self { rules, author }

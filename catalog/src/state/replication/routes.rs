@@ -110,7 +110,7 @@ impl Apply<'_> {
         }
         rules.routes.retain(|route| rules.rules.iter().any(|rule| rule.destination == route.destination));
         let is_empty = rules.rules.is_empty() && document.is_empty();
-        self.configure(record, Some(&(rules, document)).filter(|_| !is_empty), Some(&staying))?;
+        self.configure(record, (!is_empty).then_some(&(rules, document)), Some(&staying))?;
         Ok(Done::Nothing)
     }
 

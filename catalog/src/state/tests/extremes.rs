@@ -30,7 +30,7 @@ const LONG: usize = 70_000;
 const MANY: usize = 1_100;
 
 fn varint<T: serde::Serialize>(number: T) -> Vec<u8> {
-    postcard::to_stdvec(&number).unwrap()
+    postcard::to_vec(&number).unwrap()
 }
 
 /// Each with a description of what was changed.

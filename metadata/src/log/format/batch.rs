@@ -55,7 +55,7 @@ impl BatchHead {
         head[56..60].copy_from_slice(&self.len.to_le_bytes());
         let sections = u32::try_from(self.sections.len()).expect("a node has few replicas");
         head[60..64].copy_from_slice(&sections.to_le_bytes());
-        for (section, out) in self.sections.iter().zip(head[FIXED..].chunks_exact_mut(SECTION)) {
+        for (section, out) in self.sections.iter().zip(head[FIXED..].as_chunks_mut::<SECTION>().0) {
             out[..4].copy_from_slice(&section.key.group.0.to_le_bytes());
             out[4..8].copy_from_slice(&section.records.to_le_bytes());
             out[8..16].copy_from_slice(&section.key.raft_id.to_le_bytes());
@@ -82,7 +82,7 @@ impl BatchHead {
             return None;
         }
         let sections =
-            bytes[FIXED..].chunks_exact(SECTION).map(Section::decode).collect::<Option<Vec<_>>>()?;
+            bytes[FIXED..].as_chunks().0.iter().map(Section::decode).collect::<Option<Vec<_>>>()?;
         let head = Self {
             number: BatchNumber(u64_at(bytes, 16)?),
             previous: u64_at(bytes, 24)?,
@@ -117,7 +117,7 @@ impl BatchHead {
 }
 
 impl Section {
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    fn decode(bytes: &[u8; SECTION]) -> Option<Self> {
         Some(Self {
             key: ReplicaKey { group: GroupId(u32_at(bytes, 0)?), raft_id: u64_at(bytes, 8)? },
             records: u32_at(bytes, 4)?,

@@ -51,7 +51,7 @@ pub(crate) fn units(value: u64) -> Vec<ShardUnit> {
 /// The content of which all these bytes are.
 pub(crate) fn identify(read: &[UnitRead]) -> Result<u64, String> {
     let bytes: Vec<u8> = read.iter().flat_map(|unit| unit.bytes.iter().copied()).collect();
-    let mut words = bytes.chunks_exact(8).map(|word| u64::from_le_bytes(word.try_into().unwrap()));
+    let mut words = bytes.as_chunks().0.iter().map(|word| u64::from_le_bytes(*word));
     let value = words.next().ok_or("a shard is empty")?;
     if let Some(other) = words.find(|word| *word != value) {
         return Err(format!("bytes of {value:x} and of {other:x} are mixed"));
