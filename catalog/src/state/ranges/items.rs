@@ -81,6 +81,13 @@ pub(super) fn blob_ids(item: &Item) -> Result<Vec<BlobId>, StateError> {
         .map_or(Ok(Vec::new()), |row| decode::<ManifestRecord>(Table::Manifest, row)?.blob_ids())
 }
 
+/// Whether the bytes of small objects are wanted. A page has the same rows either way, on replicas of every release.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum InlineBytes {
+    Read,
+    Skip,
+}
+
 impl Reader<'_> {
     fn bare_items(&self, section: Section, range: &KeyRange, limit: usize) -> Result<Vec<Item>, StateError> {
         let mut items = Vec::new();
@@ -99,6 +106,7 @@ impl Reader<'_> {
         span: &KeySpan,
         from: &Cursor,
         limit: u32,
+        inline: InlineBytes,
     ) -> Result<(Vec<Item>, Option<Cursor>), StateError> {
         let (mut items, mut bytes, limit) = (Vec::new(), 0, rows_max(limit).max(1));
         for section in Section::ALL.into_iter().filter(|section| *section >= from.section) {
@@ -110,7 +118,7 @@ impl Reader<'_> {
                 if items.len() == limit || bytes >= PAGE_BYTES {
                     return Ok((items, Some(Cursor { section, row: item.row.to_vec() })));
                 }
-                self.add_content(bucket, &mut item)?;
+                bytes += self.add_content(bucket, &mut item, inline)?;
                 let parts = [&item.row, &item.value].into_iter().chain(&item.manifest).chain(&item.inline);
                 bytes += parts.map(Bytes::len).sum::<usize>() + item.pending.len() * item.row.len();
                 items.push(item);
@@ -119,11 +127,17 @@ impl Reader<'_> {
         Ok((items, None))
     }
 
-    fn add_content(&self, bucket: BucketId, item: &mut Item) -> Result<(), StateError> {
+    /// Returns the length of what it skipped.
+    fn add_content(
+        &self,
+        bucket: BucketId,
+        item: &mut Item,
+        inline: InlineBytes,
+    ) -> Result<usize, StateError> {
         if item.section == Section::Placed {
             item.pending = self.pending_deletes(&item.row, &decode(Table::Outbox, &item.value)?)?;
         }
-        let Some(version) = version_of(item)? else { return Ok(()) };
+        let Some(version) = version_of(item)? else { return Ok(0) };
         let missing = |table| StateError::MissingRow { table };
         let row = tables::version(bucket, &key_of(item)?, version.sequence);
         let has_inline = match version.object().map_or(Stored::Nothing, |object| object.stored) {
@@ -135,8 +149,13 @@ impl Reader<'_> {
                 manifest.has_inline()
             }
         };
-        if has_inline {
-            item.inline = Some(self.kv.get(Table::Inline, &row)?.ok_or(missing(Table::Inline))?);
+        let plain = version.object().filter(|is| is.stored == Stored::Inline && is.metadata.seal.is_none());
+        let len = plain.and_then(|object| usize::try_from(object.size).ok());
+        let skipped = len.filter(|_| inline == InlineBytes::Skip);
+        if has_inline && skipped.is_none() {
+            let bytes = self.kv.get(Table::Inline, &row)?.ok_or(missing(Table::Inline))?;
+            debug_assert!(len.is_none_or(|len| len == bytes.len()));
+            item.inline = Some(bytes);
         }
         for delivery in version.lineage().unwrap_or_default().deliveries {
             if let Some(number) = delivery.pending {
@@ -144,7 +163,7 @@ impl Reader<'_> {
                 item.pending.push((delivery.lane, pending.ok_or(missing(Table::Outbox))?));
             }
         }
-        Ok(())
+        Ok(skipped.unwrap_or(0))
     }
 
     pub(super) fn add_repairs(&self, item: &mut Item) -> Result<(), StateError> {

@@ -1,6 +1,6 @@
 //! Answers the queries about split buckets.
 
-use super::{home::SlicesRecord, sampler::Sampler};
+use super::{home::SlicesRecord, items::InlineBytes, sampler::Sampler};
 use crate::{
     command::TransferKind,
     encoding::encode_row,
@@ -120,7 +120,7 @@ impl Reader<'_> {
     ) -> Result<Option<Page>, StateError> {
         let share = self.share(bucket)?.filter(|share| share.generation == generation).unwrap_or_default();
         let Some(span) = share.keys.spans_of(Holding::Sealed).next() else { return Ok(None) };
-        let (mut items, next) = self.items(bucket, &span, from, limit)?;
+        let (mut items, next) = self.items(bucket, &span, from, limit, InlineBytes::Read)?;
         if self.work_record()?.is_none_or(|work| !work.chunks.is_empty()) {
             items.iter_mut().try_for_each(|item| self.add_repairs(item))?;
         }

@@ -1,6 +1,6 @@
 //! The commands that change one group's share of a bucket.
 
-use super::items::blob_ids;
+use super::items::{InlineBytes, blob_ids};
 use crate::{
     command::{Done, FencePg, Refusal, SupersededSlot},
     notify::Barrier,
@@ -176,7 +176,8 @@ impl Apply<'_> {
         {
             return Ok(false);
         }
-        let (items, next) = self.reader().items(bucket, span, &Cursor::default(), u32::MAX)?;
+        let (items, next) =
+            self.reader().items(bucket, span, &Cursor::default(), u32::MAX, InlineBytes::Skip)?;
         for item in &items {
             for blob in blob_ids(item)? {
                 if !self.keys(Table::Left, &KeyRange::prefix(&tables::shards_of(blob)), 1)?.is_empty() {
@@ -260,7 +261,8 @@ impl Apply<'_> {
         }
         let (bucket, first) = (record.info.id, share.keys.spans_of(Holding::Stale).next());
         if let Some(span) = first {
-            let (items, next) = self.reader().items(bucket, &span, &share.cursor, limit)?;
+            let (items, next) =
+                self.reader().items(bucket, &span, &share.cursor, limit, InlineBytes::Skip)?;
             let mut counts = self.counters(bucket)?;
             for item in &items {
                 let removed = self.drop_item(record, item)?;

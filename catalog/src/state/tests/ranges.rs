@@ -2,7 +2,7 @@
 
 use super::{
     ages,
-    fixture::{BUCKET, Dump, Group, blob, completion, dump, if_absent, key, of_blob},
+    fixture::{BUCKET, Dump, Group, blob, completion, dump, if_absent, inline, key, of_blob},
     notify, pages, replication, restripe, transfers, upkeep,
 };
 use crate::{
@@ -10,12 +10,14 @@ use crate::{
     query::{Answer, ContentWanted, Query},
     ranges::{Cursor, HomeCommand, KeySpan, Obstacle, RangeAnswer, RangeDone, RangeQuery, ShareCommand},
     replication::{ReplicationCommand, Report},
+    state::StateMachine,
     tables::{self, record::ManifestRecord},
 };
-use ashlar_kv::Table;
+use ashlar_kv::{FjallKv, FjallOptions, Kv, Table};
 use ashlar_types::{
     DriveId, GroupId, Interval, PgId, Sequence, SlotIndex, Timestamp, Versioning, WriteEpoch,
 };
+use std::sync::Arc;
 
 fn ask(group: &Group, query: RangeQuery) -> RangeAnswer {
     let Answer::Ranges(answer) = group.query(Query::Ranges { query }) else { panic!("another answer") };
@@ -81,6 +83,29 @@ fn with_whole_manifest(group: &Group) -> (Dump, ManifestRecord) {
     let (mut rows, head) = (object_rows(group), tables::version(BUCKET, &key("k"), Sequence(1)));
     rows.retain(|(table, row), _| *table != Table::Manifest || !row.starts_with(&head));
     (rows, crate::state::pages::whole(&group.kv, &head).unwrap().unwrap())
+}
+
+#[test]
+fn moved_objects_are_dropped_without_reading_them_and_count_for_the_page() {
+    let mut home = home(Versioning::Unversioned);
+    for number in 0..70 {
+        home.try_put(&number.to_string(), inline(&[7; 32 << 10]), if_absent()).unwrap();
+    }
+    split(&mut home);
+    seal(&mut home, 1).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let kv = Arc::new(FjallKv::open(dir.path(), FjallOptions::default()).unwrap());
+    let mut empty = kv.replace().unwrap();
+    empty.separate_values().unwrap();
+    empty.commit().unwrap();
+    let on_disk = StateMachine::open(super::fixture::GROUP, kv).unwrap();
+    on_disk.apply(&home.entries, b"sealed").unwrap();
+    std::fs::remove_file(dir.path().join("1/values/0")).unwrap();
+
+    let dropped = tell(&mut home, ShareCommand::Drop { generation: 1, limit: 100 });
+    let left = dump(&home.kv).keys().filter(|(table, _)| *table == Table::Inline).count();
+    assert_eq!((&dropped, left), (&Ok(Done::Purged { more: true }), 70 - 64));
+    assert_eq!(on_disk.apply(&home.entries[home.entries.len() - 1..], b"dropped").unwrap(), [dropped]);
 }
 
 #[test]
