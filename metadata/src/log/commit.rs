@@ -4,7 +4,7 @@
 
 use super::{
     batch::Batch,
-    format::{Record, ReplicaKey, Salt, Seed, memory},
+    format::{Record, ReplicaKey, Salt, Seed},
     segment::Files,
     state::{Move, State, Take},
     window::Window,
@@ -171,10 +171,9 @@ fn find_moved(shared: &Shared) -> Vec<(Move, Vec<u8>)> {
     let Some(file) = file else { return Vec::new() };
     let mut window = Window::new(&file);
     let mut moved = Vec::with_capacity(moves.len());
-    for to_move in moves {
+    for (at, &to_move) in moves.iter().enumerate() {
         let Move { key, id, place } = to_move;
-        let bytes = window.at(place.offset.into(), place.len.into());
-        let bytes = bytes.get(..memory(place.len.into())).unwrap_or_default();
+        let bytes = window.record(place, moves[at + 1..].iter().map(|later| later.place));
         match Record::decode(shared.seed(key, place.batch), bytes).filter(|record| record.head.id == id) {
             Some(record) => moved.push((to_move, record.payload.to_vec())),
             None => {

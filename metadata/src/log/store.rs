@@ -5,7 +5,7 @@ mod overflowing;
 
 use super::{
     commit::Shared,
-    format::{Kind, Record, ReplicaKey, memory},
+    format::{Kind, Record, ReplicaKey},
     node_log::{LogOptions, Owner},
     overflow::{Block, Overflow},
     segment::SegmentFile,
@@ -96,6 +96,15 @@ enum Source {
     Memory(Arc<RaftEntry>),
     Overflow { block: Block, range: Range<u64> },
     File { file: Arc<SegmentFile>, place: RecordLocation, id: LogId },
+}
+
+impl Source {
+    fn place(&self) -> Option<RecordLocation> {
+        match self {
+            Self::File { place, .. } => Some(*place),
+            Self::Memory(_) | Self::Overflow { .. } => None,
+        }
+    }
 }
 
 impl LogStore {
@@ -279,21 +288,16 @@ impl LogStore {
 /// Reads what is not in memory. Blocks.
 fn load(sources: Vec<Source>, shared: &Shared, key: ReplicaKey) -> io::Result<Vec<RaftEntry>> {
     let mut entries = Vec::with_capacity(sources.len());
-    let mut sources = sources.into_iter().peekable();
-    while let Some(source) = sources.next() {
-        match source {
-            Source::Memory(entry) => entries.push(RaftEntry::clone(&entry)),
-            Source::Overflow { block, range } => entries.extend(block.read(&range)?),
-            Source::File { file, place, id } => {
-                let mut window = Window::new(&file);
-                entries.push(read_entry(&mut window, shared, key, place, id)?);
-                // Those that follow in the same segment are likely near.
-                let near = |source: &Source| match source {
-                    Source::File { place: next, .. } => next.used == place.used,
-                    Source::Memory(_) | Source::Overflow { .. } => false,
-                };
-                while let Some(Source::File { place, id, .. }) = sources.next_if(near) {
-                    entries.push(read_entry(&mut window, shared, key, place, id)?);
+    for run in sources.chunk_by(|a, b| a.place().zip(b.place()).is_some_and(|(a, b)| a.used == b.used)) {
+        let mut window = None;
+        for (at, source) in run.iter().enumerate() {
+            match source {
+                Source::Memory(entry) => entries.push(RaftEntry::clone(entry)),
+                Source::Overflow { block, range } => entries.extend(block.read(range)?),
+                Source::File { file, place, id } => {
+                    let window = window.get_or_insert_with(|| Window::new(file));
+                    let bytes = window.record(*place, run[at + 1..].iter().filter_map(Source::place));
+                    entries.push(read_entry(bytes, shared, key, *place, *id)?);
                 }
             }
         }
@@ -302,15 +306,13 @@ fn load(sources: Vec<Source>, shared: &Shared, key: ReplicaKey) -> io::Result<Ve
 }
 
 fn read_entry(
-    window: &mut Window<'_>,
+    bytes: &[u8],
     shared: &Shared,
     key: ReplicaKey,
     place: RecordLocation,
     id: LogId,
 ) -> io::Result<RaftEntry> {
     let damaged = || io::Error::new(io::ErrorKind::InvalidData, "log damaged: an entry is unreadable");
-    let bytes = window.at(place.offset.into(), place.len.into());
-    let bytes = bytes.get(..memory(place.len.into())).unwrap_or_default();
     let record = Record::decode(shared.seed(key, place.batch), bytes);
     let is_entry =
         |record: &Record<'_>| matches!(record.head.kind, Kind::Entry | Kind::Moved) && record.head.id == id;

@@ -3,11 +3,14 @@
 use super::{
     format::{BLOCK, BLOCK_BYTES, memory},
     segment::SegmentFile,
+    slots::RecordLocation,
 };
 use std::io;
 
 /// Bytes read at once.
 const WINDOW: u64 = 1 << 20;
+/// Records that are further apart are read separately.
+const GAP: u64 = 32 << 10;
 
 pub(super) struct Window<'a> {
     file: &'a SegmentFile,
@@ -29,16 +32,40 @@ impl<'a> Window<'a> {
 
     /// At least `len` bytes from `offset` on, or as many as there are.
     pub(super) fn at(&mut self, offset: u64, len: u64) -> &[u8] {
+        self.reading_ahead(offset, len, |_| offset / BLOCK_BYTES * BLOCK_BYTES + WINDOW)
+    }
+
+    /// The bytes of a record, or none. If it has to be read, so are those of the `later` ones that follow it closely.
+    pub(super) fn record(
+        &mut self,
+        place: RecordLocation,
+        later: impl Iterator<Item = RecordLocation>,
+    ) -> &[u8] {
+        let (offset, len) = (u64::from(place.offset), u64::from(place.len));
+        let ahead = |mut end| {
+            for next in later {
+                if end >= offset + WINDOW || !(end..=end + GAP).contains(&next.offset.into()) {
+                    break;
+                }
+                end = u64::from(next.offset) + u64::from(next.len);
+            }
+            end
+        };
+        self.reading_ahead(offset, len, ahead).get(..memory(len)).unwrap_or_default()
+    }
+
+    /// `ahead` turns the end of the wanted bytes into the end of a read.
+    fn reading_ahead(&mut self, offset: u64, len: u64, ahead: impl FnOnce(u64) -> u64) -> &[u8] {
         let end = offset.saturating_add(len).min(self.file.len).max(offset);
         if offset < self.start || end > self.start + self.bytes.len() as u64 {
-            self.load(offset, end);
+            self.load(offset, end.max(ahead(end)));
         }
         self.bytes.get(memory(offset - self.start)..).unwrap_or_default()
     }
 
     fn load(&mut self, offset: u64, end: u64) {
         self.start = offset / BLOCK_BYTES * BLOCK_BYTES;
-        let end = end.max(self.start + WINDOW).min(self.file.len).next_multiple_of(BLOCK_BYTES);
+        let end = end.min(self.file.len).next_multiple_of(BLOCK_BYTES);
         self.bytes.resize(memory(end.saturating_sub(self.start)), 0);
         if read(self.file, &mut self.bytes, self.start).is_ok() {
             return;
