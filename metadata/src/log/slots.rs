@@ -136,7 +136,7 @@ impl Slots {
     }
 
     /// Those of a range of indexes that are kept.
-    pub(super) fn range(&self, range: Range<u64>) -> impl Iterator<Item = &Slot> {
+    pub(super) fn range(&self, range: Range<u64>) -> impl DoubleEndedIterator<Item = &Slot> {
         let first = self.slots.front().map_or(0, |slot| slot.id.index);
         let place = |index: u64| {
             usize::try_from(index.saturating_sub(first)).unwrap_or(usize::MAX).min(self.slots.len())

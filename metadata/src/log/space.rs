@@ -28,6 +28,8 @@ const IDLE_CHECKS: u32 = 60;
 const SPARES_PART: u64 = 8;
 /// With fewer segments in use nothing is moved to free one.
 const USES_MIN: usize = 4;
+/// Entries that fill one part in so many of a segment, 1 MiB, may be moved with each turn of the log.
+const MOVED_PART: u64 = 64;
 
 #[derive(Debug)]
 pub(super) struct Use {
@@ -215,9 +217,32 @@ impl Space {
         excess > 0
     }
 
-    /// The use to be emptied, if so much of the log is dead that it pays.
+    /// Whether so much of the log is dead that freeing its oldest use pays, even with `margin` fewer segments.
+    fn is_long(&self, margin: usize) -> bool {
+        let bytes = self.bytes().saturating_sub(margin as u64 * self.sizes.largest);
+        self.uses.len() >= USES_MIN + margin && bytes > 2 * self.live_bytes()
+    }
+
+    /// The use whose entries should be purged, so that they need not be moved.
+    pub(super) fn to_free(&self) -> Option<UseNumber> {
+        self.is_long(0).then_some(self.first_use)
+    }
+
+    /// The use whose entries are to be moved. If they are many, their replicas have the time of one segment to purge them.
     pub(super) fn to_empty(&self) -> Option<UseNumber> {
-        (self.uses.len() >= USES_MIN && self.bytes() > 2 * self.live_bytes()).then_some(self.first_use)
+        let is_many = self.uses.front().is_some_and(|used| !self.is_cheap_to_move(used.live_bytes));
+        // Segments are shorter on a disk that has little space.
+        let has_space = self.uses.back().is_some_and(|used| used.file.len >= self.sizes.largest);
+        self.is_long((is_many && has_space).into()).then_some(self.first_use)
+    }
+
+    pub(super) fn is_cheap_to_move(&self, bytes: u64) -> bool {
+        bytes <= self.sizes.largest / MOVED_PART
+    }
+
+    /// Whether a whole segment was written after this use.
+    pub(super) fn is_old(&self, used: UseNumber) -> bool {
+        self.place_of(used).is_some_and(|place| place + 2 < self.uses.len())
     }
 
     pub(super) fn live_records(&self, used: UseNumber) -> u64 {

@@ -98,6 +98,27 @@ async fn a_log_is_as_it_was_when_it_is_opened_again() {
 }
 
 #[tokio::test]
+async fn a_slow_group_that_purges_early_is_not_moved_by_a_busy_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let options = LogOptions { first_segment_bytes: small().segment_bytes, ..small() };
+    let log = NodeLog::open(&Env::real(), dir.path(), options).unwrap();
+    let [mut busy, mut slow] = [1, 2].map(|group| replica(&log, GroupId(group), nothing_to_do()).unwrap());
+    for turn in 0..200 {
+        busy.blocking_append(entries(1, turn * 50..turn * 50 + 50)).await.unwrap();
+        busy.purge(id(1, turn * 50 + 49)).await.unwrap();
+        slow.blocking_append(entries(1, turn * 10..turn * 10 + 10)).await.unwrap();
+        if let Some(index) = slow.early_purge() {
+            slow.purge(id(1, index)).await.unwrap();
+        }
+    }
+    let stats = log.stats();
+    assert!(stats.moved_records < 200 && stats.segments <= 5, "{stats:?}");
+    busy.close().await;
+    slow.close().await;
+    log.close().await;
+}
+
+#[tokio::test]
 async fn segments_of_purged_entries_are_used_again() {
     let dir = tempfile::tempdir().unwrap();
     let (log, mut store) = open(dir.path());

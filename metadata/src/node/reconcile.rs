@@ -144,8 +144,11 @@ async fn pass(node: &Arc<MetadataNode>, map: &Arc<ClusterMap>, memory: &mut Memo
         }
     });
     let replicas: Vec<_> = node.replicas.read().values().cloned().collect();
+    // One at a time: a flush takes a thread that the other groups need for their writes.
+    let mut is_flushing = false;
     for replica in replicas {
         replica.tend();
+        is_flushing = is_flushing || replica.purge_early().await;
         if replica.is_ahead() {
             node.give_up(&replica).await;
         }

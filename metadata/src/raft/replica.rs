@@ -22,7 +22,7 @@ use super::{
     settings::RaftSettings,
     spool::{Spool, Way, spill},
     status::{Condition, GroupStatus, LastEntry, Role},
-    types::{RaftTypes, SnapshotMeta, replica},
+    types::{LogId, RaftTypes, SnapshotMeta, replica},
     watch::RaftWatch,
     wire,
 };
@@ -247,6 +247,28 @@ impl Replica {
             self.log.overflow(applied - limit / 2, spill(&self.shared.env, &self.dir));
         }
         self.status();
+    }
+
+    /// Takes the next step towards [`LogStore::early_purge`]. Returns whether it waits for a flush of the tables.
+    pub(crate) async fn purge_early(&self) -> bool {
+        let may_flush = !self.shared.room.is_short() && !self.catch_up.holds();
+        let Some(index) = self.log.early_purge().filter(|_| may_flush) else { return false };
+        let is_covered = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let is_reached = |id: &Option<LogId>| id.is_some_and(|id| id.index >= index);
+            let mut members = metrics.replication.iter().flat_map(|members| members.values());
+            if is_reached(&metrics.purged) || !is_reached(&metrics.last_applied) || !members.all(is_reached) {
+                return false;
+            }
+            is_reached(&metrics.snapshot)
+        };
+        if is_covered {
+            // Only a replica that has stopped refuses, and it reports that itself.
+            let _ = self.scoped(self.raft.trigger().purge_log(index)).await;
+            return false;
+        }
+        self.scoped(self.raft.trigger().snapshot()).await.is_ok()
     }
 
     pub(crate) fn is_frozen(&self) -> bool {

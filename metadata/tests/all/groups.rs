@@ -10,6 +10,7 @@ mod backup;
 mod cluster;
 mod control;
 mod divergence;
+mod early_purge;
 mod hooked;
 #[cfg(debug_assertions)]
 mod lost_learner;

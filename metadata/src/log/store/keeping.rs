@@ -1,12 +1,18 @@
-//! Delays the purge of entries that the metadata archive has not stored yet, within limits.
+//! Adjusts Raft's purges, which count entries: later for the metadata archive, within limits, and earlier to save space
+//! and writes.
 
 use super::LogStore;
-use crate::{log::slots::Slots, raft::types::LogId};
+use crate::{
+    log::slots::{Slot, Slots, UseNumber},
+    raft::types::LogId,
+};
 use ashlar_runtime::sync::lock;
 
 /// A log that is longer than either is purged, and the archive needs a new base.
 const ENTRIES_MAX: usize = 150_000;
 const BYTES_MAX: u64 = 1 << 30;
+/// A replica whose entries would fill more segments purges early.
+const SEGMENTS_MAX: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Kept {
@@ -30,6 +36,31 @@ impl Kept {
 }
 
 impl LogStore {
+    /// The last entry that should be purged before Raft asks for it: if the replica's entries are large, or would be moved
+    /// with each turn of the shared log. Entries stay for the archive. So do those of the last one or two segments, and the
+    /// newest 512 KiB, for members that are a little late.
+    pub(crate) fn early_purge(&self) -> Option<u64> {
+        let state = self.shared().lock();
+        let slots = &state.replicas.get(&self.0.key)?.slots;
+        let is_in =
+            |slot: &Slot, test: &dyn Fn(UseNumber) -> bool| slot.place.is_some_and(|place| test(place.used));
+        let is_in_the_way = |oldest| {
+            !state.space.is_cheap_to_move(slots.bytes())
+                && slots.range(0..u64::MAX).any(|slot| is_in(slot, &|used| used == oldest))
+        };
+        if slots.bytes() <= SEGMENTS_MAX * self.0.options.segment_bytes
+            && !state.space.to_free().is_some_and(is_in_the_way)
+        {
+            return None;
+        }
+        let mut kept_bytes = 0;
+        let last = slots.range(0..u64::MAX).rfind(|slot| {
+            kept_bytes += u64::from(slot.len);
+            !state.space.is_cheap_to_move(2 * kept_bytes) && is_in(slot, &|used| state.space.is_old(used))
+        })?;
+        Some(last.id.index.min(slots.archived.unwrap_or(u64::MAX)))
+    }
+
     /// Sets the last entry that may be purged, and continues a purge that was delayed. `None`: any may.
     pub(crate) fn keep_after(&self, index: Option<u64>) {
         let mut state = self.shared().lock();
@@ -54,7 +85,6 @@ mod tests {
     use super::*;
     use crate::log::{
         LogOptions, NodeLog,
-        slots::Slot,
         tests::{entries, id, nothing_to_do, replica},
     };
     use ashlar_runtime::Env;
@@ -86,6 +116,29 @@ mod tests {
         assert_eq!(append(&mut stores, 1, 0..8).await, [32, 8, 0, 0], "another replica needs its share");
         stores[0].keep_after(Some(79));
         assert_eq!(append(&mut stores, 1, 8..9).await, [10, 9, 0, 0], "all are archived");
+        for store in stores {
+            store.close().await;
+        }
+        log.close().await;
+    }
+
+    #[tokio::test]
+    async fn an_early_purge_spares_recent_entries_and_those_of_the_archive() {
+        let dir = tempfile::tempdir().unwrap();
+        // Each call below fills one block, so a segment takes three.
+        let options =
+            LogOptions { segment_bytes: 16 << 10, first_segment_bytes: 16 << 10, ..LogOptions::default() };
+        let log = NodeLog::open(&Env::real(), dir.path(), options).unwrap();
+        let mut stores = [1, 2].map(|group| replica(&log, GroupId(group), nothing_to_do()).unwrap());
+        append(&mut stores, 1, 0..2).await;
+        for start in (0..1200).step_by(60) {
+            append(&mut stores, 0, start..start + 60).await;
+            assert!(log.stats().segments > 3 || stores[0].early_purge().is_none(), "after {start}");
+        }
+        let recent = 1199 - stores[0].early_purge().unwrap();
+        assert!((240..=360).contains(&recent), "{recent} entries are not one to two segments");
+        stores[0].keep_after(Some(100));
+        assert_eq!(stores.each_ref().map(LogStore::early_purge), [Some(100), None]);
         for store in stores {
             store.close().await;
         }
