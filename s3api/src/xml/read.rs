@@ -217,10 +217,14 @@ fn resolve(reference: &BytesRef<'_>) -> Result<char, XmlError> {
         "gt" => Ok('>'),
         "quot" => Ok('"'),
         "apos" => Ok('\''),
-        // quick-xml refuses these.
-        "#0" | "#x0" => Ok('\0'),
-        _ => reference.resolve_char_ref().ok().flatten().ok_or(malformed),
+        _ => name.strip_prefix('#').and_then(numbered).ok_or(malformed),
     }
+}
+
+/// A key may contain any character, also U+0000 and U+FFFE, which quick-xml refuses.
+fn numbered(number: &str) -> Option<char> {
+    let (digits, radix) = number.strip_prefix('x').map_or((number, 10), |digits| (digits, 16));
+    u32::from_str_radix(digits, radix).ok().filter(|_| !digits.starts_with('+')).and_then(char::from_u32)
 }
 
 fn local_name(name: QName<'_>) -> Result<Box<str>, XmlError> {
@@ -294,6 +298,8 @@ mod tests {
             "<a/><![CDATA[x]]>",
             "<a>&unknown;</a>",
             "<a>&</a>",
+            "<a>&#+65;</a>",
+            "<a>&#x;</a>",
             "<a>&#xD800;</a>",
             "<a>&#x110000;</a>",
             "<a>\u{1}</a>",
