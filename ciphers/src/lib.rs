@@ -1,5 +1,6 @@
-//! The cryptography of all TLS connections. Keys, signatures and random numbers come from ring, and the ciphers from the
-//! library that is faster on this processor. `docs/decisions/0010-node-to-node-tls.md` has the measurements.
+//! The cryptography of all TLS connections. Keys, signatures and random numbers come from ring, the key exchange from
+//! aws-lc, and the ciphers from the library that is faster on this processor.
+//! `docs/decisions/0010-node-to-node-tls.md` has the measurements.
 
 use rustls::crypto::{CryptoProvider, aws_lc_rs, ring};
 
@@ -30,9 +31,13 @@ impl Library {
             Self::AwsLc => aws_lc_rs::DEFAULT_CIPHER_SUITES,
             Self::Ring => ring::DEFAULT_CIPHER_SUITES,
         };
-        #[expect(deprecated, reason = "ring has no post-quantum key exchange, which is not offered yet")]
+        #[expect(deprecated, reason = "for its lack of a post-quantum key exchange, which is replaced")]
         let base = ring::default_provider();
-        CryptoProvider { cipher_suites: suites.to_vec(), ..base }
+        CryptoProvider {
+            cipher_suites: suites.to_vec(),
+            kx_groups: aws_lc_rs::DEFAULT_KX_GROUPS.to_vec(),
+            ..base
+        }
     }
 }
 
@@ -82,6 +87,22 @@ mod tests {
             to.reader().take(len as u64).read_to_end(&mut plain).unwrap();
         }
         plain
+    }
+
+    /// Current clients send key shares for the first two. Clients of one curve must not be locked out.
+    #[test]
+    fn each_usual_key_exchange_needs_one_round_trip() {
+        use aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
+        for groups in
+            [&[X25519MLKEM768, X25519, SECP256R1, SECP384R1][..], &[X25519], &[SECP256R1], &[SECP384R1]]
+        {
+            let [mut client, mut server] =
+                connect(CryptoProvider { kx_groups: groups.to_vec(), ..provider() }, provider());
+            transfer(&mut client, &mut server);
+            transfer(&mut server, &mut client);
+            assert_eq!(client.handshake_kind(), Some(rustls::HandshakeKind::Full), "{groups:?}");
+            assert_eq!(client.negotiated_key_exchange_group().unwrap().name(), groups[0].name());
+        }
     }
 
     #[test]

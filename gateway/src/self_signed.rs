@@ -34,7 +34,7 @@ pub fn keep(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
 pub fn make(env: &Env, dir: &Path) -> anyhow::Result<CertificateFiles> {
     // ECDSA, because not all clients support Ed25519. The key comes from the system generator, like all
     // randomness in `dev`.
-    let key = KeyPair::generate()?;
+    let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut params = CertificateParams::new(NAMES.map(str::to_owned))?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, "Ashlar on this machine");
