@@ -67,7 +67,10 @@ impl Exchange {
     ) -> Result<Answer, Failure> {
         let mut map = HeaderMap::new();
         for (name, value) in headers {
-            map.insert(*name, HeaderValue::try_from(value).map_err(|error| Failure(error.to_string()))?);
+            map.insert(
+                *name,
+                HeaderValue::from_bytes(value.as_bytes()).map_err(|error| Failure(error.to_string()))?,
+            );
         }
         let mut reply = self.0.send(method, path, map, body.into()).await?;
         let (mut len, mut kept) = (0_usize, Vec::new());

@@ -17,7 +17,7 @@ pub(crate) fn markup(markup: Markup) -> Reply {
 
 /// Leaves out a value that no header can have.
 pub(crate) fn with(mut reply: Reply, name: &'static str, value: &str) -> Reply {
-    if let Ok(value) = HeaderValue::from_str(value) {
+    if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
         reply.headers_mut().append(name, value);
     }
     reply

@@ -125,7 +125,9 @@ pub(crate) fn possible_headers(acl: &Acl, owners: Owners<'_>) -> Vec<HeaderMap> 
             }
         });
         let value = grantees.collect::<Vec<_>>().join(",");
-        if let Some(value) = http::HeaderValue::from_str(&value).ok().filter(|value| !value.is_empty()) {
+        if let Some(value) =
+            http::HeaderValue::from_bytes(value.as_bytes()).ok().filter(|value| !value.is_empty())
+        {
             granted.insert(name, value);
         }
     }

@@ -87,9 +87,9 @@ pub(crate) fn number<N: std::str::FromStr>(name: &'static str, value: &str) -> S
     })
 }
 
-/// A value made of letters, digits and punctuation that headers can carry.
+/// A value without control characters. Unlike `HeaderValue::from_str`, this accepts text that is not ASCII.
 pub(crate) fn plain(text: impl AsRef<str>) -> HeaderValue {
-    HeaderValue::from_str(text.as_ref()).unwrap_or_else(|_| HeaderValue::from_static(""))
+    HeaderValue::from_bytes(text.as_ref().as_bytes()).unwrap_or_else(|_| HeaderValue::from_static(""))
 }
 
 #[cfg(test)]

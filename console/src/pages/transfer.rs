@@ -90,7 +90,7 @@ fn unless_present(visit: &Visit, request: Builder) -> Builder {
 }
 
 fn with_type(visit: &Visit, request: Builder) -> Builder {
-    if visit.has("type") { request.header("content-type", visit.get("type")) } else { request }
+    if visit.has("type") { request.header("content-type", visit.get("type").as_bytes()) } else { request }
 }
 
 fn upload_target(visit: &Visit) -> Result<String> {

@@ -110,7 +110,7 @@ fn webhook(url: &str, secret: &str) -> Result<String, String> {
         |uri: &Uri| uri.port_u16().is_some() || uri.authority().map(|all| all.as_str()) == uri.host();
     uri.filter(|uri| uri.host().is_some_and(|host| !host.is_empty()) && has_valid_port(uri))
         .ok_or("the address of a webhook is a URL such as https://host:8443/path")?;
-    HeaderValue::from_str(secret).map_err(|_| "the secret must be one line of text")?;
+    HeaderValue::from_bytes(secret.as_bytes()).map_err(|_| "the secret must be one line of text")?;
     Ok(url.split_once('?').map_or_else(|| url.to_owned(), |(shown, _)| format!("{shown}?...")))
 }
 
@@ -150,6 +150,12 @@ mod tests {
         {
             assert!(!stored(kind, address).unwrap_err().contains("canary"), "{address}");
         }
+    }
+
+    #[test]
+    fn the_secret_of_a_webhook_is_any_one_line() {
+        assert!(webhook("https://h/", "grüße").is_ok());
+        assert!(webhook("https://h/", "a\nb").is_err());
     }
 
     #[test]

@@ -47,7 +47,7 @@ impl Webhook {
             (user, password) => Some(format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))),
         };
         if let Some(authorization) = authorization {
-            let mut value = HeaderValue::try_from(authorization)?;
+            let mut value = HeaderValue::from_bytes(authorization.as_bytes())?;
             value.set_sensitive(true);
             headers.insert(header::AUTHORIZATION, value);
         }

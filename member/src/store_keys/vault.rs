@@ -84,7 +84,7 @@ impl Vault {
         )?;
         let mut request = endpoint.post_json(target).header("x-vault-request", "true");
         if let Some(token) = &self.token {
-            request = request.header("x-vault-token", token.trim());
+            request = request.header("x-vault-token", token.trim().as_bytes());
         }
         let request = request
             .body(Bytes::from(document.to_string()))

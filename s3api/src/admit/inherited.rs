@@ -78,7 +78,7 @@ impl Shared {
 fn possible_headers(metadata: &ObjectMetadata, bucket: &Bucket, encrypts_by_default: bool) -> Vec<HeaderMap> {
     let header = |name: &'static str, value: Option<&str>| {
         let mut headers = HeaderMap::new();
-        if let Some(Ok(value)) = value.map(HeaderValue::from_str) {
+        if let Some(Ok(value)) = value.map(str::as_bytes).map(HeaderValue::from_bytes) {
             headers.insert(name, value);
         }
         headers

@@ -273,7 +273,7 @@ fn append_query<B>(request: &mut Request<B>, parameters: &str) -> S3Result<()> {
 
 /// Fails for a key id or region that no header can carry.
 fn value(text: &str) -> S3Result<HeaderValue> {
-    HeaderValue::try_from(text).map_err(|_| {
+    HeaderValue::from_bytes(text.as_bytes()).map_err(|_| {
         S3Error::new(ErrorCode::InvalidArgument)
             .message("The key id or the region cannot be put into a header.")
     })

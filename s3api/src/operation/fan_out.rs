@@ -138,7 +138,8 @@ fn metadata(entry: Entry, of_form: &ObjectMetadata) -> S3Result<ObjectMetadata> 
         (&mut headers.cache_control, entry.cache_control),
     ] {
         if let Some(value) = value.filter(|value| !value.is_empty()) {
-            HeaderValue::from_str(&value).map_err(|_| malformed("a value cannot be that of a header"))?;
+            HeaderValue::from_bytes(value.as_bytes())
+                .map_err(|_| malformed("a value cannot be that of a header"))?;
             *slot = Some(value);
         }
     }
@@ -149,7 +150,7 @@ fn metadata(entry: Entry, of_form: &ObjectMetadata) -> S3Result<ObjectMetadata> 
                 let name = name.to_ascii_lowercase();
                 let name = name.strip_prefix("x-amz-meta-").unwrap_or(&name).to_owned();
                 let sendable = http::HeaderName::try_from(format!("x-amz-meta-{name}")).is_ok()
-                    && HeaderValue::from_str(&value).is_ok();
+                    && HeaderValue::from_bytes(value.as_bytes()).is_ok();
                 if sendable { Ok((name, value)) } else { Err(malformed("metadata that no header can carry")) }
             })
             .collect::<S3Result<_>>()?;

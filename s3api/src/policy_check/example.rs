@@ -317,7 +317,7 @@ impl Example {
         });
         let mut headers = HeaderMap::new();
         for (name, value) in &self.headers {
-            headers.insert(name.parse::<HeaderName>().ok()?, HeaderValue::from_str(value).ok()?);
+            headers.insert(name.parse::<HeaderName>().ok()?, HeaderValue::from_bytes(value.as_bytes()).ok()?);
         }
         let encode = |text| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
         let parameters: Vec<String> =

@@ -268,11 +268,9 @@ fn headers_of_put(sent: &Request<'_>, replica: &Replica, encryption: &Encryption
         (Encryption::None, _) => &[],
         (Encryption::Customer(_), _) => &[(CUSTOMER_ALGORITHM, "AES256")],
     };
-    put.extend(
-        encryption
-            .iter()
-            .filter_map(|(name, value)| Some((header::HeaderName::from_static(name), value.parse().ok()?))),
-    );
+    put.extend(encryption.iter().filter_map(|(name, value)| {
+        Some((header::HeaderName::from_static(name), header::HeaderValue::from_bytes(value.as_bytes()).ok()?))
+    }));
     put.extend(
         [header::USER_AGENT, header::REFERER]
             .into_iter()

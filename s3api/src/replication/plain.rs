@@ -51,11 +51,13 @@ pub fn headers(
         lock::show_hold(true, &mut out);
     }
     if of.seal.is_some() {
-        let key = key_name.and_then(|name| name.parse().ok());
+        let key = key_name.and_then(|name| http::HeaderValue::from_bytes(name.as_bytes()).ok());
         out.insert("x-amz-server-side-encryption", plain(if key.is_some() { "aws:kms" } else { "AES256" }));
-        out.extend(key.map(|key: http::HeaderValue| {
-            (http::HeaderName::from_static("x-amz-server-side-encryption-aws-kms-key-id"), key)
-        }));
+        out.extend(
+            key.map(|key| {
+                (http::HeaderName::from_static("x-amz-server-side-encryption-aws-kms-key-id"), key)
+            }),
+        );
     }
     out
 }

@@ -141,6 +141,8 @@ async fn a_form_says_how_it_wants_to_be_answered() {
     let etag = away.header("etag").trim_matches('"');
     let location = format!("https://a.example/done?x=1&bucket=bucket&key=a%20b&etag=%22{etag}%22");
     assert_eq!((away.status.as_u16(), away.header("location")), (303, location.as_str()));
+    let away = send("success_action_redirect", "https://a.example/grüße").await;
+    assert!(away.headers["location"].as_bytes().starts_with("https://a.example/grüße?".as_bytes()));
     assert_eq!(send("success_action_redirect", "javascript:alert(1)").await.status, 204);
 }
 
@@ -315,6 +317,10 @@ async fn one_file_is_stored_under_every_key_of_a_list() {
         assert_eq!((got.header("x-amz-tagging-count"), got.header("x-amz-meta-of")), (tags, of), "{key}");
     }
     assert_eq!(client.backend.count(), 3, "the form's own key is none of the list");
+
+    let list = r#"{"key":"d","contentDisposition":"inline; filename=grüße","metadata":{"of":"grüße"}}"#;
+    form(list).ok().await;
+    assert_eq!(client.backend.count(), 4, "values need not be ASCII");
 }
 
 /// minio-go sends a placeholder as the form's key, and a policy that does not name the list.
