@@ -31,6 +31,8 @@ impl Commit {
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed={ARCHIVED}");
+    // Packages find their debug symbols by it. Not every C compiler asks the linker for one.
+    println!("cargo::rustc-link-arg-bins=-Wl,--build-id=sha1");
     let mut version = env!("CARGO_PKG_VERSION").to_owned();
     if std::env::var("PROFILE").as_deref() != Ok("release") {
         version.push_str(" (debug build)");

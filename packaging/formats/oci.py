@@ -77,7 +77,10 @@ def build(tree: Tree, binary: Binary, program: Path, version: str, date: int, le
 
 
 def add_libraries(root: Tree, program: Path) -> None:
-    paths = re.findall(r"(/\S+) \(0x", run("ldd", str(program)))
+    # As in the image, the loader searches only its built-in directories: this machine may prefer a compiler's libraries.
+    loader = re.findall(r"interpreter: (\S+)\]", run("readelf", "--program-headers", str(program)))[0]
+    listed = run(loader, "--inhibit-cache", "--list", str(program.resolve()), environment={"LD_LIBRARY_PATH": ""})
+    paths = re.findall(r"(/\S+) \(0x", listed)
     sources = set()
     for path in paths:
         root.add(path.lstrip("/"), Path(path).resolve().read_bytes(), executable=True)
