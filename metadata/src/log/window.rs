@@ -86,3 +86,35 @@ impl<'a> Window<'a> {
 fn read(file: &SegmentFile, out: &mut [u8], offset: u64) -> io::Result<()> {
     file.reader().read_exact_at(out, offset).or_else(|_| file.reader().read_exact_at(out, offset))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::{
+        format::{BatchNumber, Salt, SegmentId},
+        segment::Files,
+        slots::UseNumber,
+    };
+
+    #[test]
+    fn a_record_is_read_with_its_close_successors_only() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = Files::new(ashlar_runtime::Env::real().disk, dir.path().to_owned());
+        let file = files.create(SegmentId(1), Salt(1), 4 * WINDOW).unwrap();
+        let place = |block: u32| RecordLocation {
+            used: UseNumber(0),
+            batch: BatchNumber(0),
+            offset: block * 4096,
+            len: 100,
+        };
+        let blocks_read = |later: Vec<u32>| {
+            let mut window = Window::new(&file);
+            assert_eq!(window.record(place(10), later.into_iter().map(place)).len(), 100);
+            window.bytes.len() / BLOCK
+        };
+        assert_eq!(blocks_read(vec![]), 1);
+        assert_eq!(blocks_read(vec![11, 19, 28, 29]), 10);
+        assert_eq!(blocks_read(vec![9, 11]), 1);
+        assert_eq!(blocks_read((11..1000).collect()), 257);
+    }
+}
