@@ -86,7 +86,11 @@ def test_replicas_that_an_append_stops_still_repair_their_source(ashlar):
         s3 = fill(cluster)
         for node, number in zip(cluster.nodes, (1, 0, 0), strict=True):
             damage(node, number)
-        s3.put_object(Bucket="small", Key="key-0", Body=b"tail", WriteOffsetBytes=len(BODIES[0]))
+        try:
+            s3.put_object(Bucket="small", Key="key-0", Body=b"tail", WriteOffsetBytes=len(BODIES[0]))
+        except ClientError as error:
+            # If the append stops the leader, nobody can confirm it until the group has a quorum again.
+            assert "The outcome of the request is not known" in str(error)
         for node in cluster.nodes[1:]:
             wait_for_log(node, "replaced the tables of a metadata replica")
         for number in range(3):

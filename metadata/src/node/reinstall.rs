@@ -27,7 +27,7 @@ use tonic::Status;
 
 /// A source that sends nothing for so long is given up.
 const STALL: Duration = Duration::from_secs(30);
-/// Before the next source is asked.
+/// Before the sources are asked again.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Between two checks whether repairs still read the old tables.
 const READERS_POLL: Duration = Duration::from_millis(10);
@@ -158,9 +158,16 @@ async fn replace(
     from: Option<NodeId>,
     old: &mut Option<Arc<StateMachine>>,
 ) -> Result<NodeId, ReinstallError> {
-    let from = from.or_else(|| other_voter(node, group)).ok_or(ReinstallError::NoSource)?;
     let dir = files::dir(&node.config.dir, group);
-    let spool = fetch(node, group, id, from, &dir).await?;
+    // No pause between the sources: the group may have no quorum until this is done.
+    let mut fetched = Err(ReinstallError::NoSource);
+    for source in from.map_or_else(|| other_voters(node, group), |from| vec![from]) {
+        fetched = fetch(node, group, id, source, &dir).await.map(|spool| (source, spool));
+        if !matches!(fetched, Err(ReinstallError::Fetch { .. } | ReinstallError::Cut { .. })) {
+            break;
+        }
+    }
+    let (from, spool) = fetched?;
     let (env, open_kv) = (node.shared.env.clone(), Arc::clone(&node.shared.open_kv));
     close_old(node, group, old.take()).await;
     let installing = move || -> Result<(), ReinstallError> {
@@ -195,13 +202,15 @@ async fn replace(
     Ok(from)
 }
 
-/// Any voter on another node: a turn at random, because some may not answer.
-fn other_voter(node: &MetadataNode, group: GroupId) -> Option<NodeId> {
+/// The voters on other nodes, beginning with a random one.
+fn other_voters(node: &MetadataNode, group: GroupId) -> Vec<NodeId> {
     let map = Arc::clone(&node.map.borrow());
-    let voters = map.groups.get(&group)?.voters.iter().map(|voter| voter.node);
-    let others: Vec<NodeId> = voters.filter(|voter| Some(*voter) != node.node()).collect();
-    let place = node.shared.env.rng.below(u64::try_from(others.len()).ok()?);
-    others.get(usize::try_from(place).ok()?).copied()
+    let voters = map.groups.get(&group).into_iter().flat_map(|replicas| &replicas.voters);
+    let mut others: Vec<_> =
+        voters.map(|voter| voter.node).filter(|voter| Some(*voter) != node.node()).collect();
+    let first = node.shared.env.rng.below(others.len().max(1) as u64);
+    others.rotate_left(usize::try_from(first).unwrap_or(0));
+    others
 }
 
 /// The tables of another replica, as a whole, in a file.
