@@ -67,13 +67,13 @@ impl Row for Vec<Blob> {}
 impl Row for ashlar_placement::ClusterMap {}
 
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    // Counting first is cheaper than growing by copies.
-    let len = postcard::serialized_size(value).unwrap_or(0);
-    encode_after(Vec::with_capacity(1 + len), value)
+    encode_after(Vec::new(), value)
 }
 
 /// What [`encode`] gives, behind bytes that are there already.
 pub fn encode_after<T: Serialize>(mut bytes: Vec<u8>, value: &T) -> Vec<u8> {
+    // Counting first is cheaper than growing by copies.
+    bytes.reserve_exact(1 + postcard::serialized_size(value).unwrap_or(0));
     bytes.push(FORMAT_VERSION);
     postcard::to_extend(value, &mut bytes)
         .expect("our types have lengths known in advance, and a vector takes all bytes");
