@@ -120,6 +120,9 @@ pub trait ShardSink: Send {
         0
     }
 
+    /// Whether the writer can spare the memory of more units, which the sink may keep in order to write less often.
+    fn allow_long_writes(&mut self, _is_allowed: bool) {}
+
     /// The writer will be silent for a while, or needs its memory: no unit that was appended stays in it for longer than the
     /// drive takes to write it.
     async fn rest(&mut self) -> Result<(), ShardError>;

@@ -88,6 +88,11 @@ impl ByteBudget {
         u64::try_from(self.grains.available_permits()).unwrap_or(u64::MAX).saturating_mul(GRAIN)
     }
 
+    /// Whether three quarters are free, so that a holder may keep more than it needs in order to work faster.
+    pub fn is_ample(&self) -> bool {
+        self.available() >= self.limit - self.limit / 4
+    }
+
     /// At once or not at all.
     pub fn try_reserve(&self, bytes: u64) -> Result<Reservation, OverBudget> {
         let refused = OverBudget { asked: bytes, limit: self.limit };

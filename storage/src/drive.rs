@@ -50,6 +50,8 @@ const SMALL_MAX: u64 = 128 * KIB;
 const BUFFERS_IDLE: usize = 4 << 20;
 /// Bytes of one write of a large shard: the writes of a few shards together fill a device.
 const PIECE_MAX: u64 = 256 * KIB;
+/// The same for a writer with memory to spare. Each write costs several thread switches.
+const LONG_PIECE_MAX: u64 = MIB;
 /// Bytes of one batch, apart from the record that crosses it.
 const BATCH_MAX: u64 = 4 * MIB;
 
@@ -223,6 +225,11 @@ impl Drive {
 
     pub(crate) fn piece_max(&self) -> u64 {
         PIECE_MAX.min(self.segment_bytes / 4 / BLOCK * BLOCK)
+    }
+
+    /// A piece that does not fit its segment leaves the rest of that unused, so small segments have no longer pieces.
+    pub(crate) fn long_piece_max(&self) -> u64 {
+        LONG_PIECE_MAX.min(self.segment_bytes / 64 / BLOCK * BLOCK).max(self.piece_max())
     }
 
     pub(crate) fn batch_max(&self) -> u64 {

@@ -84,20 +84,25 @@ fn write_blocks(writer: &Handle, blocks: &[Bytes], offset: u64) -> io::Result<()
     writer.file.write_parts_at(&blocks.iter().map(|part| &part[..]).collect::<Vec<_>>(), offset)
 }
 
-/// The same bytes as whole, aligned blocks; a padded copy if they are not.
+/// The same bytes as whole, aligned blocks; from the first part that is not, a padded copy.
 fn in_blocks(drive: &Drive, parts: &[Bytes]) -> Vec<Bytes> {
-    if parts.iter().all(is_aligned) {
-        return parts.to_vec();
+    let (aligned, rest) = parts.split_at(parts.iter().take_while(|part| is_aligned(part)).count());
+    let (mut blocks, mut rest) = (aligned.to_vec(), VecDeque::from(rest.to_vec()));
+    while rest.iter().any(|part| !part.is_empty()) {
+        // Reads share the pool, and have no use for longer buffers.
+        let parts = take_front(&mut rest, drive.piece_max());
+        let mut copy =
+            drive.buffers.take(parts.iter().map(Bytes::len).sum::<usize>().next_multiple_of(ALIGN));
+        let mut at = 0;
+        for part in parts {
+            copy[at..at + part.len()].copy_from_slice(&part);
+            at += part.len();
+        }
+        // The buffer may hold bytes of another shard.
+        copy[at..].fill(0);
+        blocks.push(Bytes::from_owner(copy));
     }
-    let mut blocks = drive.buffers.take(parts.iter().map(Bytes::len).sum::<usize>().next_multiple_of(ALIGN));
-    let mut at = 0;
-    for part in parts {
-        blocks[at..at + part.len()].copy_from_slice(part);
-        at += part.len();
-    }
-    // The buffer may hold bytes of another shard.
-    blocks[at..].fill(0);
-    vec![Bytes::from_owner(blocks)]
+    blocks
 }
 
 /// Shortens a claim to `len`. Returns the file of its segment, and a claim on the remaining blocks.

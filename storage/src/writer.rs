@@ -2,7 +2,7 @@
 //!
 //! Lifecycle: Open -append-> Open -commit-> durable; a dropped, cancelled or failed writer leaves nothing but dead space.
 //! A small shard is gathered and travels in the log. A large one is written to extents while it arrives, one piece at a
-//! time, and gets its record at the commit; so does a small one whose sender made it rest. A shard of only one piece is
+//! time, and gets its record at the commit; so does a small one whose sender made it rest. A shard of only one short piece is
 //! written by the commit thread, together with others. Nothing is visible before the commit.
 
 use crate::{
@@ -29,6 +29,8 @@ pub const UNITS_MAX: usize = 65_536;
 const UNRESERVED_BYTES: u64 = 4 << 30;
 /// A drive is flushed after so many bytes of pieces. A volatile write cache then empties while the shard arrives.
 const EARLY_FLUSH_BYTES: u64 = 2 << 20;
+/// A piece is long only if the drive's queue holds at most the bytes of so many others.
+const QUEUED_LONG_PIECES_MAX: u64 = 3;
 
 /// A unit on its way to the drive.
 #[derive(Clone, Debug)]
@@ -48,8 +50,10 @@ pub struct ShardWriter {
     gathered: VecDeque<Bytes>,
     gathered_len: u64,
     payload_len: u64,
+    piece_max: u64,
     /// The piece that is written while the next is gathered. One is enough, because other writers fill the device.
     writing: Option<oneshot::Receiver<Result<Written, StoreError>>>,
+    writing_len: u64,
     claims: Vec<Claim>,
     /// Room for the next pieces, directly behind the last.
     reserved: Option<Claim>,
@@ -60,7 +64,7 @@ pub struct ShardWriter {
 
 impl ShardWriter {
     pub(crate) fn new(store: Arc<OpenDrive>, meta: ShardMeta) -> Self {
-        let begun = store.drive.clock.monotonic();
+        let (begun, piece_max) = (store.drive.clock.monotonic(), store.drive.piece_max());
         Self {
             store,
             meta,
@@ -68,12 +72,32 @@ impl ShardWriter {
             gathered: VecDeque::new(),
             gathered_len: 0,
             payload_len: 0,
+            piece_max,
             writing: None,
+            writing_len: 0,
             claims: Vec::new(),
             reserved: None,
             over: None,
             begun,
         }
+    }
+
+    /// Lets the following calls write up to 1 MiB at a time instead of 256 KiB. The writer keeps the units of two pieces.
+    ///
+    /// Every commit of the drive waits behind the pieces in its queue. So the beginning of a shard is written in short ones,
+    /// and so is everything while that queue is long.
+    pub fn allow_long_pieces(&mut self, is_allowed: bool) {
+        let (drive, queue) = (&self.store.drive, &self.store.memory);
+        let long = drive.long_piece_max();
+        let is_long = is_allowed
+            && self.payload_len - self.gathered_len >= long
+            && queue.limit() - queue.available() <= QUEUED_LONG_PIECES_MAX * long;
+        self.piece_max = if is_long { long } else { drive.piece_max() };
+    }
+
+    /// How many of the last appended bytes may still be in memory.
+    pub fn held_bytes(&self) -> u64 {
+        self.gathered_len + self.writing.as_ref().map_or(0, |_| self.writing_len)
     }
 
     /// Adds a unit after checking it against its checksum. Waits while the drive's queue is full. After an error,
@@ -86,9 +110,8 @@ impl ShardWriter {
 
     async fn append_begun(&mut self, unit: ShardUnit) -> Result<(), StoreError> {
         self.gather(unit)?;
-        let piece_max = self.store.drive.piece_max();
-        while self.payload_len > piece_max && self.gathered_len >= piece_max {
-            self.write_piece(piece_max).await?;
+        while self.payload_len > self.piece_max && self.gathered_len >= self.piece_max {
+            self.write_piece(self.piece_max).await?;
         }
         Ok(())
     }
@@ -173,10 +196,9 @@ impl ShardWriter {
 
     /// Writes the first `len` gathered bytes and waits until they are written.
     async fn write_gathered(&mut self, len: u64) -> Result<(), StoreError> {
-        let piece_max = self.store.drive.piece_max();
         let kept = self.gathered_len - len;
         while self.gathered_len > kept {
-            self.write_piece((self.gathered_len - kept).min(piece_max)).await?;
+            self.write_piece((self.gathered_len - kept).min(self.piece_max)).await?;
         }
         self.await_piece().await
     }
@@ -200,7 +222,7 @@ impl ShardWriter {
             let _memory = memory;
             extents::write_piece(&drive, shard, &parts, room, Purpose::NewShards)
         };
-        self.writing = Some(self.store.writes.run(work)?);
+        (self.writing, self.writing_len) = (Some(self.store.writes.run(work)?), len);
         Ok(())
     }
 

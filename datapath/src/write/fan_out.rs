@@ -39,6 +39,8 @@ const PLACEMENTS_MAX: u32 = 5;
 const MAP_PAUSE: Duration = Duration::from_millis(100);
 /// Drives tried for one slot, so that a sick cluster does not keep a request busy.
 const HANDOFFS_MAX: u32 = 4;
+/// Long writes keep 32 rows of an upload. In memory for fewer rows than this, two uploads would make it scarce.
+const LONG_WRITES_FROM_ROWS: u64 = 256;
 
 /// A slot that is still being written after its chunk was settled without it.
 pub(crate) struct LateSlot {
@@ -222,7 +224,11 @@ impl FanOut {
         let index = self.slots[slot].index;
         self.touched.push((drive, ShardId { chunk: self.chunk(), slot: index }));
         let copies = self.core.writing.was_slow(drive).then(|| settings.memory.gathering.clone());
-        self.slots[slot].stream = Some(SlotStream::start(&self.core.env.tasks, drive, sink, queue, copies));
+        let (tasks, profile, rows) = (&self.core.env.tasks, self.meta.profile, &settings.memory.writes);
+        let row_bytes = u64::from(profile.slots()) * u64::from(profile.stripe_unit());
+        let rows =
+            (copies.is_none() && rows.limit() >= LONG_WRITES_FROM_ROWS * row_bytes).then(|| rows.clone());
+        self.slots[slot].stream = Some(SlotStream::start(tasks, drive, sink, queue, rows, copies));
     }
 
     /// Gives each slot its unit of the next row, in order. Returns when all have taken theirs, but for those that

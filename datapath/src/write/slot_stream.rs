@@ -39,11 +39,13 @@ pub(crate) struct SlotStream {
 }
 
 impl SlotStream {
+    /// With `rows`, the drive may write long pieces while that memory is ample.
     pub(crate) fn start(
         tasks: &Tasks,
         drive: DriveId,
         sink: Box<dyn ShardSink>,
         queue_units: usize,
+        rows: Option<ByteBudget>,
         copies: Option<ByteBudget>,
     ) -> Self {
         let (units, queue) = mpsc::channel(queue_units.max(1));
@@ -53,7 +55,7 @@ impl SlotStream {
         let rest = Arc::new(Notify::new());
         let resting = Arc::clone(&rest);
         let task = tasks.spawn("slot-stream", async move {
-            let end = drain(sink, queue, &resting, committed, proof).await;
+            let end = drain(sink, queue, rows.as_ref(), &resting, committed, proof).await;
             // Nobody listens when the write was abandoned.
             let _ = done.send(end);
         });
@@ -131,6 +133,7 @@ fn detached(unit: Unit, budget: &ByteBudget) -> Unit {
 async fn drain(
     mut sink: Box<dyn ShardSink>,
     mut queue: mpsc::Receiver<Unit>,
+    rows: Option<&ByteBudget>,
     rest: &Notify,
     commit: oneshot::Receiver<()>,
     proof: watch::Sender<bool>,
@@ -140,7 +143,10 @@ async fn drain(
         let done = tokio::select! {
             biased;
             unit = queue.recv() => match unit {
-                Some(unit) => burst.add(unit, &mut *sink).await,
+                Some(unit) => {
+                    sink.allow_long_writes(rows.is_some_and(ByteBudget::is_ample));
+                    burst.add(unit, &mut *sink).await
+                }
                 None => break,
             },
             () = rest.notified() => {

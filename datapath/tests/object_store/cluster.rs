@@ -81,6 +81,7 @@ struct Drive {
     faults: Faults,
     shards: BTreeMap<ShardId, StoredShard>,
     appended: usize,
+    long_writes: usize,
     opens: usize,
     commits: usize,
     gets: usize,
@@ -177,6 +178,11 @@ impl Drives {
     /// Units taken from writers so far.
     pub fn appended(&self, drive: DriveId) -> usize {
         self.lock()[&drive].appended
+    }
+
+    /// Those of them that their writers let it keep for long writes.
+    pub fn long_writes(&self, drive: DriveId) -> usize {
+        self.lock()[&drive].long_writes
     }
 
     pub fn opens(&self) -> usize {
@@ -371,6 +377,10 @@ impl ShardSink for Sink {
 
     fn burst_bytes(&self) -> usize {
         self.drives.faults(self.drive).burst_bytes
+    }
+
+    fn allow_long_writes(&mut self, is_allowed: bool) {
+        self.drives.change(self.drive, |drive| drive.long_writes += usize::from(is_allowed));
     }
 
     async fn rest(&mut self) -> Result<(), ShardError> {

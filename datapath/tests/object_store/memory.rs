@@ -46,6 +46,22 @@ async fn a_slow_drive_holds_back_the_body_and_no_memory() {
 }
 
 #[tokio::test]
+async fn a_drive_may_keep_rows_for_long_writes_only_while_most_memory_is_free() {
+    let world = world_of(profile(4, 2, 10, 0));
+    let bytes = world.bytes(100_000);
+    let taken = world.memory.try_reserve(world.memory.limit() / 4).unwrap();
+    world.put("a", &bytes).await.unwrap();
+    assert_eq!((world.drives.appended(DriveId(1)), world.drives.long_writes(DriveId(1))), (25, 0));
+    drop(taken);
+    world.put("b", &bytes).await.unwrap();
+    assert_eq!(world.drives.long_writes(DriveId(1)), 25);
+
+    let small = World::new(Choice { memory: 255 * ROW, ..Choice::of(profile(4, 2, 10, 0)) });
+    small.put("c", &bytes).await.unwrap();
+    assert_eq!(small.drives.long_writes(DriveId(1)), 0);
+}
+
+#[tokio::test]
 async fn a_write_without_memory_waits_for_its_turn_before_its_body_is_read() {
     let world = world_of(profile(4, 2, 10, 0));
     let all = world.memory.try_reserve(world.memory.available()).unwrap();

@@ -345,6 +345,10 @@ impl ShardSink for LocalSink {
         self.0.append(ShardUnit { bytes, sum }).await.map_err(shard_error)
     }
 
+    fn allow_long_writes(&mut self, is_allowed: bool) {
+        self.0.allow_long_pieces(is_allowed);
+    }
+
     async fn rest(&mut self) -> Result<(), ShardError> {
         self.0.rest().await.map_err(shard_error)
     }

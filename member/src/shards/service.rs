@@ -39,9 +39,6 @@ pub struct ShardService {
     pub reads: ByteBudget,
 }
 
-/// Memory held by a shard being written: a piece being gathered, one in flight to the drive, and a unit.
-const GATHERED_MAX: u64 = 576 << 10;
-
 /// Checks at the opening of a shard that the drive holds the slot under the interval the writer saw. A
 /// handoff holds no slot of the placement group, so only the interval is checked for drives outside the
 /// acting set.
@@ -62,7 +59,8 @@ pub fn check_open(map: &ClusterMap, drive: DriveId, meta: &ShardMeta) -> Result<
     if elsewhere && !owns(own_slot) { Err(ShardError::NotMine) } else { Ok(()) }
 }
 
-/// Memory of the units that a writer may still hold.
+/// Memory of the units that a writer may still hold. It is not tied to their bytes, so that a put which gives up on a stalled
+/// drive returns it at once. The drive's own queue counts the piece that is left there.
 #[derive(Default)]
 struct Gathered {
     units: VecDeque<Memory>,
@@ -70,12 +68,11 @@ struct Gathered {
 }
 
 impl Gathered {
-    /// Releases the memory of the oldest units, which the drive has by now.
-    fn add(&mut self, unit: Memory) {
+    /// Releases the memory of the oldest units, which the drive has by now. The writer holds the last `held_bytes`.
+    fn add(&mut self, unit: Memory, held_bytes: u64) {
         self.bytes += unit.bytes();
         self.units.push_back(unit);
-        while self.bytes > GATHERED_MAX
-            && let Some(written) = self.units.pop_front()
+        while let Some(written) = self.units.pop_front_if(|oldest| self.bytes - oldest.bytes() >= held_bytes)
         {
             self.bytes -= written.bytes();
         }
@@ -159,8 +156,9 @@ impl Put {
                 // A caller that is gone is noticed by `run`.
                 let _ = replies.send(Ok(self.reply(wire::PutStage::Taken))).await;
             }
+            self.writer.allow_long_pieces(self.share.is_ample());
             self.writer.append(ShardUnit { bytes, sum }).await.map_err(|error| refuse(shard_error(error)))?;
-            self.gathered.add(memory);
+            self.gathered.add(memory, self.writer.held_bytes());
         }
     }
 

@@ -67,6 +67,10 @@ impl DriveShare {
         Ok(Memory { all: self.all.reserve(bytes).await.map_err(|_| ShardError::Busy)?, _own: own })
     }
 
+    pub(super) fn is_ample(&self) -> bool {
+        self.own.is_ample() && self.all.is_ample()
+    }
+
     /// Whether this many bytes would have to be waited for.
     pub(super) fn lacks(&self, bytes: u64) -> bool {
         self.own.available().min(self.all.available()) < bytes

@@ -88,11 +88,11 @@ impl Drop for Pair {
     }
 }
 
-async fn store(disk: SimDisk, drive: DriveId) -> DriveStore {
+async fn store(disk: SimDisk, drive: DriveId, segment_bytes: u64) -> DriveStore {
     let env = Env { disk: Arc::new(disk), ..Env::real() };
     let (identity, dir) =
         (DriveIdentity { cluster: CLUSTER, drive: DriveUuid(drive.0.into()) }, Path::new("/drive"));
-    DriveStore::format(&env.disk, dir, identity, FormatOptions { segment_bytes: 4 << 20 }).unwrap();
+    DriveStore::format(&env.disk, dir, identity, FormatOptions { segment_bytes }).unwrap();
     let options = DriveOptions { capacity: Some(1 << 30), ..DriveOptions::default() };
     DriveStore::open(&env, dir, identity, options).await.unwrap()
 }
@@ -103,6 +103,10 @@ async fn pair(connections: usize) -> Pair {
 }
 
 async fn pair_with(connections: usize, read_bytes: u64) -> Pair {
+    pair_on(4 << 20, connections, read_bytes).await
+}
+
+async fn pair_on(segment_bytes: u64, connections: usize, read_bytes: u64) -> Pair {
     let (env, gate) = (Env::real(), Arc::new(Gate::default()));
     let passed = Arc::clone(&gate);
     let slow_disk = SimDisk::new().with_delay(move |_| passed.pass());
@@ -110,8 +114,8 @@ async fn pair_with(connections: usize, read_bytes: u64) -> Pair {
     slow_disk.faults().inject_lasting(Fault { on, kind: FaultKind::Slow(Duration::MAX) });
     let sound_disk = SimDisk::new();
     let stores = BTreeMap::from([
-        (SOUND, store(sound_disk.clone(), SOUND).await),
-        (SLOW, store(slow_disk, SLOW).await),
+        (SOUND, store(sound_disk.clone(), SOUND, segment_bytes).await),
+        (SLOW, store(slow_disk, SLOW, segment_bytes).await),
     ]);
 
     let listener = ashlar_rpc::bind(&env, "127.0.0.1:0").await.unwrap();
@@ -473,4 +477,29 @@ async fn a_put_that_asks_for_no_confirmation_gets_only_its_two_replies() {
     let stages: Vec<_> = replies.map(|reply| reply.unwrap().stage()).collect().await;
     assert_eq!(stages, [PutStage::Opened, PutStage::Committed]);
     pair.read(SOUND, 0, 80).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_put_gathers_long_pieces_only_while_memory_is_ample_and_counts_each_unit() {
+    let pair = pair_on(64 << 20, 4, 2 << 20).await;
+    let holds = |units: u32| pair.writes.limit() - pair.writes.available() == u64::from(units * UNIT_BYTES);
+    let send_31_units = async |number| {
+        let mut sink = pair.client.put(SOUND, meta(number)).await.unwrap();
+        for index in 0..31 {
+            sink.append(unit(index)).await.unwrap();
+        }
+        sink
+    };
+    // The last piece of the first MiB may still be on its way, and a long one is being gathered.
+    let sink = send_31_units(0).await;
+    in_time(until(|| holds(4 + 15))).await;
+    drop(sink);
+    in_time(until(|| holds(0))).await;
+
+    let _taken = pair.writes.try_reserve(pair.writes.limit() / 2).unwrap();
+    let before = pair.sound_disk.operations_of(Operation::Write);
+    let sink = send_31_units(1).await;
+    in_time(until(|| pair.sound_disk.operations_of(Operation::Write) >= before + 7)).await;
+    sink.commit().await.unwrap();
+    pair.read(SOUND, 1, 31).await;
 }
