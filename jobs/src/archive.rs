@@ -2,7 +2,8 @@
 //!
 //! `chain` stores a group's bases and entries, `head` joins the groups' positions, `expiry` deletes what no restore can
 //! need, `blocking` replaces an archive that has filled the drives, and `ages` measures how far behind all that is.
-//! `removals` gets purged data out of it. Decision 0026 has the design.
+//! `trend` decides when a new base is smaller, and `removals` gets purged data out of the archive.
+//! Decision 0026 has the design.
 
 mod ages;
 mod blocking;
@@ -10,6 +11,7 @@ mod chain;
 mod expiry;
 mod head;
 mod removals;
+mod trend;
 mod waiting;
 
 pub(crate) use expiry::{delete_other_lineages, superseded};
@@ -118,6 +120,7 @@ impl Archiver {
         let (group, chain) = (self.group, &self.chain);
         let (sizes, is_idle) = (chain.sizes, chain.is_full || chain.next_part_in(context).is_none());
         self.expiry.step(context, group, sizes.archive).await?;
+        self.chain.trend.is_pressed = self.expiry.is_pressed;
         self.blocking.step(context, group, sizes, self.expiry.is_trimmed && is_idle).await
     }
 

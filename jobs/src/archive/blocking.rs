@@ -3,8 +3,9 @@
 //! Small objects live in the archive, so it can fill a store alone. Deleting them would then free nothing.
 
 use super::{
-    chain::{BASE_RETRY, OBJECT_BYTES, commit, is_oversized},
+    chain::{BASE_RETRY, OBJECT_BYTES, commit},
     expiry::is_large,
+    trend::is_oversized,
 };
 use crate::{context::Context, runner::JobError};
 use ashlar_catalog::archive::Sizes;

@@ -1,6 +1,9 @@
 //! Stores the bases and entries of one group, and commits its position.
 
-use super::removals::{Mark, Removals};
+use super::{
+    removals::{Mark, Removals},
+    trend::{Trend, is_oversized},
+};
 use crate::{context::Context, runner::JobError};
 use ashlar_catalog::{
     MetadataApi,
@@ -18,22 +21,14 @@ use std::{io, time::Duration};
 
 /// Changes wait so long for others to share an object with.
 const GATHERING: Duration = Duration::from_secs(3);
-/// So many entries are stored at once, so that the log need not keep more.
+/// So many entries or bytes are stored at once: the log need not keep more, and still has them in its cache.
 const ENTRIES_MAX: u64 = 10_000;
+const BYTES_MAX: u64 = 4 * OBJECT_BYTES as u64;
 pub(super) const OBJECT_BYTES: usize = 2 << 20;
 /// An object weighs at least as much as its shards take on the drives.
 const OBJECT_WEIGHT_MIN: u64 = 16 << 10;
-/// A new base begins when the entries since the last one weigh so many times as much as that base and as the estimated
-/// tables, and at least the minimum. Tables that only grow get none, because it would repeat the entries.
-const BASE_AFTER_FACTOR: u64 = 2;
-const BASE_AFTER_MIN: u64 = 256 << 10;
-/// It also begins when the last base and its entries are so many times the estimated tables, which deletes have halved.
-const SHRUNK_FACTOR: u64 = 6;
-/// A restore keeps the name of every object in memory. A new base begins when so many follow the last one.
-const OBJECTS_MAX: u64 = 100_000;
 /// A base that has failed is begun again after this time, unless the archive cannot continue without it.
 pub(super) const BASE_RETRY: Duration = Duration::from_secs(600);
-const SIZES_INTERVAL: Duration = Duration::from_secs(10);
 /// Beside busy clients, the pause after a part of a base is so many times its duration.
 const PAUSE_FACTOR: u32 = 4;
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -51,10 +46,7 @@ pub(super) struct Chain {
     /// The drives refused the last object for lack of space.
     pub(super) is_full: bool,
     pub(super) sizes: Sizes,
-    /// When they were read, and the last entry then.
-    sized: Option<(Duration, u64)>,
-    /// The largest tables since a base was begun because they had shrunk. `None`: this leader has begun no such base.
-    peak: Option<u64>,
+    pub(super) trend: Trend,
 }
 
 /// A base that is being written.
@@ -122,9 +114,10 @@ impl Chain {
         let is_stuck = self.is_full && is_oversized(self.read_sizes(context, group).await?);
         let is_broken = archive.lineage == 0 || archive.key != key || is_stuck;
         // The tables may have grown since they were estimated.
-        let is_outweighed = self.base.is_none()
-            && needs_base(&archive, self.sizes)
-            && needs_base(&archive, self.read_sizes(context, group).await?);
+        let is_outweighed = self.base.is_none() && self.trend.needs_base(&archive, self.sizes) && {
+            let sizes = self.read_sizes(context, group).await?;
+            self.trend.needs_base(&archive, sizes)
+        };
         let is_retried = base.is_some_and(|base| base.index < archive.attempt)
             && self.base_at.is_none_or(|at| context.now() >= at + BASE_RETRY);
         self.wants_base |= self.removals.need_base(context, group).await;
@@ -135,33 +128,25 @@ impl Chain {
         }
         self.store_part(context, group, &archive).await?;
         let is_complete = self.base.as_ref().is_some_and(|attempt| attempt.reader.is_none());
-        let waiting = context.member.metadata_node.applied(group).saturating_sub(archive.tip.index);
+        let node = &context.member.metadata_node;
+        let is_many = node.applied(group).saturating_sub(archive.tip.index) >= ENTRIES_MAX
+            || node.has_log_bytes(group, archive.tip.index + 1, BYTES_MAX);
         let has_gathered = self.entries_at.is_none_or(|at| context.now() >= at + GATHERING);
         let is_awaited = group == GroupId::SYSTEM
             || changes.last_take > archive.tip.changes && !planted(Plant::DropBeforeArchive);
-        if is_complete
-            || waiting >= ENTRIES_MAX
-            || changes.count > archive.tip.changes && (has_gathered || is_awaited)
-        {
+        if is_complete || is_many || changes.count > archive.tip.changes && (has_gathered || is_awaited) {
             self.store_entries(context, group, &mut archive).await?;
         }
         Ok(archive)
     }
 
-    /// Whether deletes have made a new base much smaller than the archive. Their own entries weigh little.
     async fn has_shrunk(&mut self, context: &Context, group: GroupId, archive: &Archive) -> io::Result<bool> {
-        let (node, now) = (&context.member.metadata_node, context.now());
-        let applied = node.applied(group);
-        if self.sized.is_some_and(|(at, entry)| now < at + SIZES_INTERVAL || entry == applied) {
+        let (applied, now) = (context.member.metadata_node.applied(group), context.now());
+        if !self.trend.is_due(now, applied) {
             return Ok(false);
         }
-        (self.sizes, self.sized) = (node.archive_sizes(group).await?, Some((now, applied)));
-        let (tables, base) = (self.sizes.tables, archive.position.map_or(0, |position| position.base.bytes));
-        let has_shrunk = group != GroupId::SYSTEM
-            && base + archive.weight > BASE_AFTER_MIN + SHRUNK_FACTOR * tables
-            && self.peak.is_none_or(|peak| tables < peak / 2);
-        self.peak = if has_shrunk { Some(tables) } else { self.peak.map(|peak| peak.max(tables)) };
-        Ok(has_shrunk)
+        let tables = self.read_sizes(context, group).await?.tables;
+        Ok(self.trend.has_shrunk(now, applied, archive, tables) && group != GroupId::SYSTEM)
     }
 
     async fn read_sizes(&mut self, context: &Context, group: GroupId) -> io::Result<Sizes> {
@@ -294,17 +279,6 @@ impl Chain {
     }
 }
 
-fn needs_base(archive: &Archive, sizes: Sizes) -> bool {
-    let base = archive.position.map(|position| position.base).filter(|base| base.index >= archive.start);
-    let limit = |base: Base| BASE_AFTER_MIN.max(BASE_AFTER_FACTOR * base.bytes.max(sizes.tables));
-    base.is_none_or(|base| archive.weight > limit(base)) || archive.objects >= OBJECTS_MAX
-}
-
-/// Whether a new base would be much smaller than the archive.
-pub(super) fn is_oversized(sizes: Sizes) -> bool {
-    sizes.archive > BASE_AFTER_MIN + SHRUNK_FACTOR * sizes.tables
-}
-
 /// The group whose bucket takes group 0's objects.
 pub(super) fn host(context: &Context) -> Result<GroupId, JobError> {
     let (member, map) = (&context.member, context.member.map.borrow().clone());
@@ -332,27 +306,4 @@ fn object(
     let public = whole.iter().map(|part| public(part).map(Bytes::from)).collect::<io::Result<Vec<_>>>()?;
     let sealed = if public == whole { None } else { seal(context, archive.key, &whole) };
     Ok(Object { public, sealed })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ashlar_catalog::archive::Position;
-
-    #[test]
-    fn a_base_follows_overwrites_or_many_objects_but_not_growth() {
-        const MIB: u64 = 1 << 20;
-        let needs = |weight, objects, tables| {
-            let position =
-                Some(Position { base: Base { bytes: MIB, ..Base::default() }, ..Position::default() });
-            needs_base(
-                &Archive { position, weight, objects, ..Archive::default() },
-                Sizes { tables, archive: 0 },
-            )
-        };
-        assert!(!needs(1000 * MIB, 500, 900 * MIB));
-        assert!(needs(1000 * MIB, 500, 400 * MIB));
-        assert!(needs(1000 * MIB, 100_000, 900 * MIB));
-        assert!(!needs(MIB, 1, 0) && needs(3 * MIB, 2, 0));
-    }
 }

@@ -28,7 +28,7 @@ pub(super) struct Expiry {
     after: String,
     /// The group's lost chunks when the last search among them began, and its position.
     lost: (u64, Option<Position>),
-    is_pressed: bool,
+    pub(super) is_pressed: bool,
     /// A pass has deleted all earlier states since space ran short.
     pub(super) is_trimmed: bool,
     /// The shards that this node's drives have refused, and when that count last rose.

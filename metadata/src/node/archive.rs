@@ -84,6 +84,11 @@ impl MetadataNode {
         self.blocking(move || tables.archive_sizes().map_err(io::Error::other)).await
     }
 
+    /// Whether the applied entries from this index on take so many bytes in the log.
+    pub fn has_log_bytes(&self, group: GroupId, from: u64, bytes: u64) -> bool {
+        self.replica(group).is_some_and(|replica| replica.has_log_bytes(from..self.applied(group) + 1, bytes))
+    }
+
     /// The first of these applied entries, encoded: about `bytes` of them. `None`: the first one was purged.
     #[ashlar_runtime::boxed]
     pub async fn entries(

@@ -294,6 +294,10 @@ impl Replica {
         self.log.read(indexes, bytes).await
     }
 
+    pub(crate) fn has_log_bytes(&self, indexes: Range<u64>, bytes: u64) -> bool {
+        self.log.has_bytes(indexes, bytes)
+    }
+
     pub(crate) fn leads(&self) -> bool {
         self.not_leader().is_none()
     }

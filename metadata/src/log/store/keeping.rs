@@ -7,6 +7,7 @@ use crate::{
     raft::types::LogId,
 };
 use ashlar_runtime::sync::lock;
+use std::ops::Range;
 
 /// A log that is longer than either is purged, and the archive needs a new base.
 const ENTRIES_MAX: usize = 150_000;
@@ -59,6 +60,17 @@ impl LogStore {
             !state.space.is_cheap_to_move(2 * kept_bytes) && is_in(slot, &|used| state.space.is_old(used))
         })?;
         Some(last.id.index.min(slots.archived.unwrap_or(u64::MAX)))
+    }
+
+    /// Whether the records of these entries take so many bytes. It counts no further.
+    pub(crate) fn has_bytes(&self, indexes: Range<u64>, bytes: u64) -> bool {
+        let (state, mut sum) = (self.shared().lock(), 0);
+        state.replicas.get(&self.0.key).is_some_and(|replica| {
+            replica.slots.range(indexes).any(|slot| {
+                sum += u64::from(slot.len);
+                sum >= bytes
+            })
+        })
     }
 
     /// Sets the last entry that may be purged, and continues a purge that was delayed. `None`: any may.
@@ -142,6 +154,19 @@ mod tests {
         for store in stores {
             store.close().await;
         }
+        log.close().await;
+    }
+
+    #[tokio::test]
+    async fn only_the_entries_of_the_range_count_as_its_bytes() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = NodeLog::open(&Env::real(), dir.path(), LogOptions::default()).unwrap();
+        let mut stores = [replica(&log, GroupId(1), nothing_to_do()).unwrap()];
+        append(&mut stores, 0, 0..20).await;
+        // A record takes 56 bytes.
+        let has_ten = |indexes| stores[0].has_bytes(indexes, 560);
+        assert_eq!([5..15, 5..14, 10..99, 11..99].map(has_ten), [true, false, true, false]);
+        stores[0].close().await;
         log.close().await;
     }
 
