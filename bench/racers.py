@@ -189,9 +189,9 @@ class Seaweed(Racer):
 
 
 class Floor(Racer):
-    """`ashlar-floor`, which does only the unavoidable steps of one workload."""
+    """`ashlar-floor`, which does only the unavoidable steps of a GET."""
 
-    WORKLOAD = "1 MiB GET, 32"
+    WORKLOADS = frozenset({"64 MiB GET, 4", "64 MiB GET, 1", "1 MiB GET, 32"})
 
     def launch(self, number: int) -> subprocess.Popen[bytes]:
         self.url = "http://127.0.0.1:24000"

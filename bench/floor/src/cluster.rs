@@ -1,8 +1,8 @@
-//! A node of a bare cluster of three, which `bench/race --peer floor=PROGRAM` loads with its 1 MiB GETs.
+//! A node of a bare cluster of three, which `bench/race --peer floor=PROGRAM` loads with its GETs of 1 and 64 MiB.
 //!
 //! The bare loops have one stream, whose bytes stay in the CPU cache. This cluster does the same steps for many clients:
 //! it reads four shards from the page cache, verifies them, encrypts two on their way between nodes, and decodes.
-//! It has no signatures, metadata, budgets or deadlines, and it discards uploads.
+//! It has no signatures, metadata, budgets or deadlines, and it keeps only the length of the last upload.
 
 use crate::{
     cipher::{Cipher, SEALED_BYTES},
@@ -17,18 +17,24 @@ use std::{
     hint::black_box,
     io::{IoSlice, Write},
     os::unix::fs::FileExt,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
 };
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
     runtime::Runtime,
-    sync::Semaphore,
+    sync::{Semaphore, mpsc},
 };
 
-/// As many as the race reads. A node has two shards of each, of one step.
-const OBJECTS: u32 = 500;
+/// A step of each of four shards.
+const PIECE_BYTES: u32 = 1 << 20;
+/// As many as the race reads. A node has two shards of each.
+const PIECES: u32 = 1024;
 /// The fastest of the settings that were tried: reads at a time, and unsent bytes in a client's socket.
+/// Requesting pieces further ahead is slower.
 const READS_MAX: usize = 8;
 const UNSENT_MAX: u32 = 256 << 10;
 
@@ -43,6 +49,8 @@ struct Node {
     ports: [u16; 2],
     links: Mutex<Vec<[TcpStream; 2]>>,
     reads: Semaphore,
+    /// Of every object.
+    pieces: AtomicU32,
 }
 
 /// Node 0 serves HTTP on `port`, and the others serve shards on the following ports. Each writes its shards into the
@@ -50,7 +58,7 @@ struct Node {
 pub(crate) fn serve(number: u16, port: u16) -> Result<()> {
     let (shard, codec) = (vec![7; STEP_BYTES], Codec::new(4, 2)?);
     let mut shards = File::create_new("shards").context("cannot create the file `shards`")?;
-    (0..2 * OBJECTS).try_for_each(|_| shards.write_all(&shard))?;
+    (0..2 * PIECES).try_for_each(|_| shards.write_all(&shard))?;
     shards.sync_data()?;
     let node = Arc::new(Node {
         shards,
@@ -62,6 +70,7 @@ pub(crate) fn serve(number: u16, port: u16) -> Result<()> {
         ports: [port + 1, port + 2],
         links: Mutex::default(),
         reads: Semaphore::new(READS_MAX),
+        pieces: AtomicU32::new(1),
     });
     Runtime::new()?.block_on(async {
         let listener = TcpListener::bind(("127.0.0.1", port + number)).await?;
@@ -98,51 +107,84 @@ impl Node {
         }
     }
 
-    async fn serve_client(&self, stream: TcpStream) -> Result<()> {
+    async fn serve_client(self: Arc<Self>, stream: TcpStream) -> Result<()> {
         #[cfg(target_os = "linux")]
         socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_MAX)?;
         let mut stream = BufReader::new(stream);
         loop {
-            let Some(object) = read_request(&mut stream).await? else {
+            let Some(object) = self.read_request(&mut stream).await? else {
                 stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await?;
                 continue;
             };
-            let shards = self.gather(object).await?;
-            let mut head: &[u8] = b"HTTP/1.1 200 OK\r\ncontent-length: 1048576\r\n\r\n";
-            for at in (0..STEP_BYTES).step_by(UNIT_BYTES) {
-                let [a, b, c, d] = shards.each_ref().map(|shard| &shard[at..at + UNIT_BYTES]);
-                let mut row = &mut [std::mem::take(&mut head), a, b, c, d].map(IoSlice::new)[..];
-                while !row.is_empty() {
-                    let sent = stream.write_vectored(row).await?;
-                    IoSlice::advance_slices(&mut row, sent);
-                }
+            let (pieces, (out, mut ready)) = (self.pieces.load(Relaxed), mpsc::channel(1));
+            let fetch = Arc::clone(&self).fetch(object, pieces, out);
+            if pieces == 1 {
+                fetch.await?;
+            } else {
+                tokio::spawn(fetch);
             }
-            lock(&self.buffers).extend(shards);
+            let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n", pieces * PIECE_BYTES);
+            let mut head = head.as_bytes();
+            for _ in 0..pieces {
+                let shards = ready.recv().await.context("a read has failed")?;
+                for at in (0..STEP_BYTES).step_by(UNIT_BYTES) {
+                    let [a, b, c, d] = shards.each_ref().map(|shard| &shard[at..at + UNIT_BYTES]);
+                    let mut row = &mut [std::mem::take(&mut head), a, b, c, d].map(IoSlice::new)[..];
+                    while !row.is_empty() {
+                        let sent = stream.write_vectored(row).await?;
+                        IoSlice::advance_slices(&mut row, sent);
+                    }
+                }
+                lock(&self.buffers).extend(shards);
+            }
         }
     }
 
-    /// The four data shards.
-    async fn gather(&self, object: u32) -> Result<[Vec<u8>; 4]> {
+    /// Sends the four data shards of each piece to `out`.
+    async fn fetch(self: Arc<Self>, object: u32, pieces: u32, out: mpsc::Sender<[Vec<u8>; 4]>) -> Result<()> {
         let _read = self.reads.acquire().await?;
         let idle = lock(&self.links).pop();
         let mut links = match idle {
             Some(links) => links,
             None => [connect(self.ports[0]).await?, connect(self.ports[1]).await?],
         };
-        for link in &mut links {
-            link.write_u32(2 * object).await?;
+        let shard_of = |piece| 2 * (object.wrapping_mul(pieces).wrapping_add(piece) % PIECES);
+        for piece in 0..pieces {
+            for link in &mut links {
+                link.write_u32(shard_of(piece)).await?;
+            }
+            let room = out.reserve().await?;
+            let (first, second) = (self.receive(&mut links[0]).await?, self.receive(&mut links[1]).await?);
+            let mut shards = [first, second, self.read(shard_of(piece))?, self.read(shard_of(piece) + 1)?];
+            // A third of the shards are parity, so three objects need two decodings.
+            if !object.is_multiple_of(3) {
+                let mut decoded = self.buffer();
+                let sources = shards.each_ref().map(|shard| &shard[..STEP_BYTES]);
+                self.codec.reconstruct(&self.plan, &sources, &mut [&mut decoded[..STEP_BYTES]])?;
+                black_box(crc64nvme(&decoded[..STEP_BYTES]));
+                lock(&self.buffers).push(std::mem::replace(&mut shards[3], decoded));
+            }
+            room.send(shards);
         }
-        let (first, second) = (self.receive(&mut links[0]).await?, self.receive(&mut links[1]).await?);
         lock(&self.links).push(links);
-        let mut shards = [first, second, self.read(2 * object)?, self.read(2 * object + 1)?];
-        // A third of the shards are parity, so three objects need two decodings.
-        if !object.is_multiple_of(3) {
-            let (mut decoded, sources) = (self.buffer(), shards.each_ref().map(|shard| &shard[..STEP_BYTES]));
-            self.codec.reconstruct(&self.plan, &sources, &mut [&mut decoded[..STEP_BYTES]])?;
-            black_box(crc64nvme(&decoded[..STEP_BYTES]));
-            lock(&self.buffers).push(std::mem::replace(&mut shards[3], decoded));
+        Ok(())
+    }
+
+    /// Returns the number in the key if the request is a GET of an object of `ashlar bench`.
+    async fn read_request(&self, stream: &mut BufReader<TcpStream>) -> Result<Option<u32>> {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            ensure!(stream.read_line(&mut head).await? > 0, "the client has closed the connection");
         }
-        Ok(shards)
+        let after = |text| head.split_once(text).and_then(|(_, rest)| rest.split_whitespace().next());
+        if let Some(len) = after("\ncontent-length:") {
+            let len: u32 = len.parse()?;
+            tokio::io::copy(&mut stream.take(len.into()), &mut tokio::io::sink()).await?;
+            if len >= PIECE_BYTES {
+                self.pieces.store(len / PIECE_BYTES, Relaxed);
+            }
+        }
+        Ok(after("shared/").filter(|_| head.starts_with("GET ")).and_then(|number| number.parse().ok()))
     }
 
     async fn receive(&self, link: &mut TcpStream) -> Result<Vec<u8>> {
@@ -159,17 +201,4 @@ async fn connect(port: u16) -> Result<TcpStream> {
     let stream = TcpStream::connect(("127.0.0.1", port)).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
-}
-
-/// Returns the number in the key if the request is a GET of an object of `ashlar bench`.
-async fn read_request(stream: &mut BufReader<TcpStream>) -> Result<Option<u32>> {
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") {
-        ensure!(stream.read_line(&mut head).await? > 0, "the client has closed the connection");
-    }
-    let after = |text| head.split_once(text).and_then(|(_, rest)| rest.split_whitespace().next());
-    if let Some(len) = after("\ncontent-length:") {
-        tokio::io::copy(&mut stream.take(len.parse()?), &mut tokio::io::sink()).await?;
-    }
-    Ok(after("shared/").filter(|_| head.starts_with("GET ")).and_then(|number| number.parse().ok()))
 }
