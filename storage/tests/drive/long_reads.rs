@@ -53,7 +53,10 @@ async fn an_uncached_read_is_verified_and_leaves_nothing_in_the_cache() {
         put(&store, shard_id(1), &written).await.unwrap();
         let read = store.read_uncached(shard_id(1), 1..15).await.unwrap();
         assert!(read.into_iter().map(|unit| unit.bytes).eq(payload(&written[1..15])));
+        // Without the gate, the thread may answer before the first poll ends.
+        let gate = drive.hold(Operation::Read, "extents/");
         assert!(step(&store, 4).now_or_never().is_none());
+        gate.open();
         step(&store, 4).await.unwrap();
         assert!(step(&store, 4).now_or_never().is_some(), "a plain read is cached");
         drive.damage(&store.locate(shard_id(1)).unwrap(), 2 * len as u64);
