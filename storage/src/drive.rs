@@ -50,7 +50,7 @@ const SMALL_MAX: u64 = 128 * KIB;
 const BUFFERS_IDLE: usize = 4 << 20;
 /// Bytes of one write of a large shard: the writes of a few shards together fill a device.
 const PIECE_MAX: u64 = 256 * KIB;
-/// The same for a writer with memory to spare. Each write costs several thread switches.
+/// Bytes of one write for a writer with memory to spare. Each write costs several thread switches.
 const LONG_PIECE_MAX: u64 = MIB;
 /// Bytes of one batch, apart from the record that crosses it.
 const BATCH_MAX: u64 = 4 * MIB;

@@ -95,7 +95,7 @@ impl ShardWriter {
         self.piece_max = if is_long { long } else { drive.piece_max() };
     }
 
-    /// How many of the last appended bytes may still be in memory.
+    /// The bytes that the writer may still hold in memory. They are the last ones that were appended.
     pub fn held_bytes(&self) -> u64 {
         self.gathered_len + self.writing.as_ref().map_or(0, |_| self.writing_len)
     }

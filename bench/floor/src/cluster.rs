@@ -29,9 +29,9 @@ use tokio::{
     sync::{Semaphore, mpsc},
 };
 
-/// A step of each of four shards.
+/// The bytes of a piece: one step of each of four shards.
 const PIECE_BYTES: u32 = 1 << 20;
-/// As many as the race reads. A node has two shards of each.
+/// The number of pieces that the race reads. A node has two shards of each.
 const PIECES: u32 = 1024;
 /// The fastest of the settings that were tried: reads at a time, and unsent bytes in a client's socket.
 /// Requesting pieces further ahead is slower.
@@ -49,7 +49,7 @@ struct Node {
     ports: [u16; 2],
     links: Mutex<Vec<[TcpStream; 2]>>,
     reads: Semaphore,
-    /// Of every object.
+    /// The number of pieces of every object, from the length of the last upload.
     pieces: AtomicU32,
 }
 

@@ -39,7 +39,7 @@ const PLACEMENTS_MAX: u32 = 5;
 const MAP_PAUSE: Duration = Duration::from_millis(100);
 /// Drives tried for one slot, so that a sick cluster does not keep a request busy.
 const HANDOFFS_MAX: u32 = 4;
-/// Long writes keep 32 rows of an upload. In memory for fewer rows than this, two uploads would make it scarce.
+/// The smallest upload budget, in rows, that allows long writes. They keep 32 rows, so two uploads take a quarter of it.
 const LONG_WRITES_FROM_ROWS: u64 = 256;
 
 /// A slot that is still being written after its chunk was settled without it.

@@ -21,7 +21,7 @@ use std::{io, time::Duration};
 
 /// Changes wait so long for others to share an object with.
 const GATHERING: Duration = Duration::from_secs(3);
-/// So many entries or bytes are stored at once: the log need not keep more, and still has them in its cache.
+/// The waiting entries, or their bytes, that are stored without further delay, while the log still has them in its cache.
 const ENTRIES_MAX: u64 = 10_000;
 const BYTES_MAX: u64 = 4 * OBJECT_BYTES as u64;
 pub(super) const OBJECT_BYTES: usize = 2 << 20;
