@@ -143,14 +143,18 @@ impl Buffers {
         self.seal()?;
         let tree = &self.keyspace.tree;
         let flushing = tree.get_flush_lock();
-        tree.flush(&flushing, self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc())?;
+        tree.flush(&flushing, self.obsolete_below())?;
         Ok(())
     }
 
     /// Merges all table files into new ones of `table_bytes` each.
     pub(super) fn compact(&self, table_bytes: u64) -> fjall::Result<()> {
-        let obsolete_below = self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-        Ok(self.keyspace.tree.major_compact(table_bytes, obsolete_below)?)
+        Ok(self.keyspace.tree.major_compact(table_bytes, self.obsolete_below())?)
+    }
+
+    /// The sequence number below which no snapshot reads replaced rows.
+    pub(super) fn obsolete_below(&self) -> lsm_tree::SeqNo {
+        self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
     }
 
     /// Frees the flushed buffers and deletes the compacted table files that no snapshot reads.
@@ -164,7 +168,7 @@ impl Buffers {
         // A version is released only after a later sequence number was published.
         self.write(std::iter::empty())?;
         (0..SNAPSHOTS_PER_RECALCULATION).for_each(|_| drop(self.database.snapshot()));
-        let unread_below = self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
+        let unread_below = self.obsolete_below();
         Ok(tree.get_version_history_lock().maintenance(self.keyspace.path(), unread_below)?)
     }
 

@@ -3,6 +3,7 @@
 use super::{
     super::{Batch, Direction, KEY_LEN_MAX, KeyRange, KvError, Table, Visit},
     buffers::Buffers,
+    compaction,
     failure::FailureState,
     inline::Inline,
     io_error,
@@ -22,22 +23,15 @@ use ashlar_runtime::{
     },
 };
 use bytes::Bytes;
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, Readable, Snapshot, compaction::Leveled};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions, Readable, Snapshot};
 use lsm_tree::AbstractTree;
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-/// A writer waits beyond these.
+/// A writer waits at so many sealed buffers.
 const WAITING_BUFFERS: usize = 3;
-const UNSORTED_TABLES: usize = 20;
-
-/// Written-out buffers that are merged into the sorted tables at a time, and the size of those. Each merge writes most of the
-/// youngest level again, because keys come in any order: with twice the engine's number and a quarter of its size small objects
-/// are written half as often, and writers wait half as long in the worst case.
-const MERGED_BUFFERS: u8 = 8;
-pub(super) const TABLE_BYTES: u64 = 16 << 20;
 
 /// The length of a value file, in write buffers: 64 MiB unless memory is small.
 const VALUE_FILE_BUFFERS: u64 = 4;
@@ -186,10 +180,8 @@ impl Generation {
         }
         loop {
             self.check()?;
-            let keyspace = self.keyspace();
-            let behind = keyspace.sealed_memtable_count() >= WAITING_BUFFERS
-                || keyspace.l0_table_count() >= UNSORTED_TABLES;
-            if self.shared.relieve() && !behind {
+            let is_full = compaction::is_full(self.buffers());
+            if self.shared.relieve() && !is_full && self.buffers().sealed() < WAITING_BUFFERS {
                 return Ok(());
             }
             self.notice_failure();
@@ -197,7 +189,9 @@ impl Generation {
             if self.is_compacting.load(Ordering::Relaxed) && self.is_flushing() {
                 self.persist()?;
             }
-            self.shared.pause();
+            if !(is_full && compaction::catch_up(self)?) {
+                self.shared.pause();
+            }
         }
     }
 
@@ -353,11 +347,9 @@ fn open_engine(path: &Path, shared: &Shared) -> fjall::Result<Buffers> {
     let database = Database::open(config)?;
     let memtable_bytes = shared.options.memtable_bytes;
     let keyspace = database.keyspace(KEYSPACE, || {
-        let merging =
-            Leveled::default().with_l0_threshold(MERGED_BUFFERS).with_table_target_size(TABLE_BYTES);
         KeyspaceCreateOptions::default()
             .max_memtable_size(memtable_bytes)
-            .compaction_strategy(std::sync::Arc::new(merging))
+            .compaction_strategy(std::sync::Arc::new(compaction::strategy()))
     })?;
     Ok(Buffers::new(keyspace, database, ValueFiles::new(path), drops, memtable_bytes))
 }

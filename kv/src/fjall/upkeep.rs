@@ -1,10 +1,11 @@
 //! The background work of a store with value files, one step at a time: `worker` calls it.
 //!
-//! In order of urgency: delete empty value files, empty those with damage or much garbage, migrate plain rows, compact the tables
-//! of an idle store, and release their old versions. Work that needs more space than the disk has waits.
+//! In order of urgency: catch up with compaction, delete empty value files, empty those with damage or much garbage, migrate plain
+//! rows, compact the tables of an idle store, and release their old versions. Work that needs more space than the disk has waits.
 
 use super::{
-    generation::{Generation, TABLE_BYTES},
+    compaction::{self, TABLE_BYTES},
+    generation::Generation,
     inline::Usage,
 };
 use crate::KvError;
@@ -60,7 +61,8 @@ impl Upkeep {
         for (file, _) in self.forgotten.extract_if(.., |(_, mark)| !store.pins.is_open_before(*mark)) {
             store.inline().buffers.values.delete(file)?;
         }
-        let has_more = self.collect(store, conditions, turn)?
+        let has_more = conditions.free_bytes >= AMPLE_BYTES && compaction::catch_up(store)?
+            || self.collect(store, conditions, turn)?
             || self.search(store)?
             || self.migrate(store, conditions)?
             || conditions.is_idle && self.compact(store, conditions)?;
