@@ -11,7 +11,7 @@ use lsm_tree::AbstractTree;
 /// Flushed buffers that are merged into the sorted tables at a time, and the size of those tables. Their product is the size of
 /// the youngest level, which each merge rewrites. More buffers mean fewer rewrites, but a scan reads all of them.
 /// A store keeps the values with which it was created.
-const MERGED_BUFFERS: u8 = 8;
+const MERGED_BUFFERS: u8 = 16;
 pub(super) const TABLE_BYTES: u64 = 16 << 20;
 /// Writers wait at so many unmerged tables. Earlier releases do too, and must be able to continue after a rollback.
 const UNMERGED_TABLES_MAX: usize = 20;
