@@ -4,13 +4,17 @@ use ashlar_catalog::{
     query::Counters,
     ranges::{RangeMap, WriteSamples},
 };
-use ashlar_member::cluster::split_limits::SplitLimits;
+use ashlar_member::cluster::split_limits::{RATE_DEFAULT, SplitLimits};
+use ashlar_placement::ClusterMap;
 use ashlar_types::{GroupId, ObjectKey};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Two shares merge when they are so many times below both limits together, so that they do not split again soon.
 const MERGE_FACTOR: u64 = 8;
 const SAMPLES_MIN: usize = 32;
+/// A group's single apply thread does over a quarter of the work for a small write. A node with fewer processors than this is
+/// saturated before that thread is.
+const PROCESSORS_MIN: usize = 4;
 
 /// A bucket's keys in one group.
 #[derive(Clone, Debug, Default)]
@@ -72,6 +76,15 @@ pub(super) fn findings(
     found
 }
 
+/// Whether a split at the limit for the rate can make writes faster. The default rate saturates small nodes. If those are the
+/// voters of all groups, a split uses no further processor, and halves the batches.
+pub(super) fn can_spread_load(limits: SplitLimits, map: &ClusterMap, processors: usize) -> bool {
+    let groups = map.groups.iter().filter(|(id, _)| **id != GroupId::SYSTEM);
+    let voters: BTreeSet<BTreeSet<_>> =
+        groups.map(|(_, group)| group.voters.iter().map(|voter| voter.node).collect()).collect();
+    processors >= PROCESSORS_MIN || voters.len() > 1 || limits.rate.is_some_and(|rate| rate < RATE_DEFAULT)
+}
+
 fn sorted(keys: &[ObjectKey]) -> Vec<&ObjectKey> {
     let mut keys = Vec::from_iter(keys);
     keys.sort();
@@ -100,6 +113,8 @@ fn hot_prefix(keys: &[ObjectKey]) -> String {
 mod tests {
     use super::*;
     use ashlar_catalog::ranges::KeySpan;
+    use ashlar_placement::{Group, Labels, Node, NodeState};
+    use ashlar_types::{ClusterId, Incarnation, NodeId, ReplicaId};
 
     const LIMITS: SplitLimits = SplitLimits { bytes: Some(512_000), rate: Some(800) };
     const HOME: GroupId = GroupId(1);
@@ -119,6 +134,24 @@ mod tests {
         assert_eq!(of_writes(800, |n| format!("log/{n:06}")), [Finding::Hot("log/".into())]);
         assert_eq!(of_writes(800, |n| format!("log/{}", 999 - n)), [Finding::Hot("log/".into())]);
         assert_eq!(of_writes(800, |_| "a/lock".into()), [Finding::Hot("a/lock".into())]);
+    }
+
+    #[test]
+    fn a_saturating_rate_splits_only_if_that_uses_further_processors() {
+        let splits = |rate, processors, groups: [[u32; 3]; 2]| {
+            let (rpc, s3) = Default::default();
+            let node = Node { rpc, s3, labels: Labels::default(), state: NodeState::Member };
+            // Group 0 has other voters, but never holds keys.
+            let mut map = ClusterMap::forming(ClusterId(1), node);
+            for (id, nodes) in (1..).zip(groups) {
+                let voters = nodes.map(|node| ReplicaId { node: NodeId(node), incarnation: Incarnation(id) });
+                map.groups.insert(GroupId(id), Group { voters: voters.into(), learners: Vec::new() });
+            }
+            can_spread_load(SplitLimits { rate: Some(rate), ..LIMITS }, &map, processors)
+        };
+        let (same, different) = ([[1, 2, 3], [3, 1, 2]], [[1, 2, 3], [2, 3, 4]]);
+        assert!(!splits(3000, 3, same));
+        assert_eq!([splits(2999, 3, same), splits(3000, 4, same), splits(3000, 3, different)], [true; 3]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Measures the buckets of one home, and plans a move where a finding of `policy` lasts.
 
 use super::{
-    policy::{Finding, Load, findings},
+    policy::{Finding, Load, can_spread_load, findings},
     relief::{heavy_buckets, relieve},
 };
 use crate::{context::Context, runner::JobError};
@@ -113,6 +113,7 @@ async fn decide(
     streak.small = count(streak.small, |is| matches!(is, Finding::Small { .. }));
     streak.merged.retain(|_| !streak.small.is_multiple_of(SMALL_LOOKS));
     let (mut hot, mut planned, has_room) = (None, None, owners.iter().len() < RANGES_MAX);
+    let can_spread = can_spread_load(limits, &member.map.borrow(), member.sizing.machine.processors);
     for finding in found {
         match finding {
             Finding::Large(from) if has_room && planned.is_none() => {
@@ -123,7 +124,7 @@ async fn decide(
                     planned = by_size(member, from, &loads).map(|halving| (halving, "above split-size"));
                 }
             }
-            Finding::Busy(from, key) if has_room && streak.busy >= BUSY_LOOKS => {
+            Finding::Busy(from, key) if has_room && can_spread && streak.busy >= BUSY_LOOKS => {
                 let span = KeySpan { start: key.to_string(), end: None };
                 planned = planned.or(idle_group(member, from, &loads)
                     .map(|to| (Move { span, from: Some(from), to, versions: None }, "above split-rate")));

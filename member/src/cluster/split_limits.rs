@@ -9,7 +9,7 @@ pub(crate) const OFF: &str = "off";
 /// Half of what a group should have at most, so that a new replica is copied within minutes.
 pub const SIZE_DEFAULT: u64 = 10 << 30;
 /// Well below what a group can commit, so that it has room for the move.
-pub(crate) const RATE_DEFAULT: u64 = 3000;
+pub const RATE_DEFAULT: u64 = 3000;
 /// One slice.
 const SIZE_MIN: u64 = 1 << 20;
 /// Lower rates give too few samples.
