@@ -16,7 +16,7 @@ macro_rules! features {
 
 features! {
     Versions Locks Multipart Appends Encryption Rewrap Quota Expiration Transitions Splits Restripe Racks Events
-    Replication Restores Archive History FewRows
+    Replication Restores Archive History FewRows LongWrites
 }
 
 pub type Features = BTreeSet<Feature>;

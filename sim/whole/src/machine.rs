@@ -12,6 +12,7 @@ pub use restoring::{AtBoot, recovery_key};
 
 use crate::{
     buckets::DAY,
+    features::Feature,
     machine::{
         operator::Operator,
         shared::{BACKUPS, Shared},
@@ -56,7 +57,6 @@ pub const DATA: &str = "/data";
 pub const CAPACITY: u64 = 1 << 30;
 /// Of a machine that joins later, at most: each drive costs threads.
 const JOINER_DRIVES: usize = 3;
-const MEMORY: u64 = 512 << 20;
 const ORDERS_POLL: Duration = Duration::from_millis(50);
 
 pub type Failure = Box<dyn Error + Send + Sync>;
@@ -303,7 +303,7 @@ impl Machine {
             start: Arc::new(Start::new(&env, self.address.to_string())),
             newest_map,
         };
-        let budgets = Budgets::of(MEMORY);
+        let budgets = Budgets::of(config.memory_limit);
         let running = start(&config, &env, &budgets, secured, self.metadata(), identity, listener).await?;
         *lock(&life.running) = Arc::downgrade(&running);
         let mut owned = Vec::new();
@@ -349,6 +349,11 @@ impl Machine {
     pub(crate) fn config(&self) -> Config {
         let drives = self.state().configured.clone().into_iter();
         let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
+        // The least with which the first drives of a node write long pieces, of 512 KiB. Added ones get shorter segments.
+        let (memory_limit, segment_bytes_max) = match self.shared.settings.has(Feature::LongWrites) {
+            true => (1 << 30, 32 << 20),
+            false => (512 << 20, 4 << 20),
+        };
         Config {
             data_dir: DATA.into(),
             drives: drives
@@ -366,18 +371,18 @@ impl Machine {
             key_file: self.shared.key_file.as_ref().map(|file| file.path().to_owned()),
             vault: Default::default(),
             outbound: Default::default(),
-            memory_limit: MEMORY,
+            memory_limit,
             // So few open files that drives close and reopen segments.
             sizing: Sizing {
                 payload_connections: self.shared.settings.payload_connections,
                 ..Sizing::new(
                     sizing::Machine { processors: 2, open_files: 256 },
-                    MEMORY,
+                    memory_limit,
                     0,
                     Tuning::default(),
                 )
             },
-            segment_bytes_max: 4 << 20,
+            segment_bytes_max,
             region: String::new(),
             s3_certificate: None,
             access_log: None,

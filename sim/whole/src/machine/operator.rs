@@ -85,7 +85,7 @@ impl Operator {
         };
         let mut identity = Identity { cluster, node, drives: Vec::new() };
         for (uuid, drive) in uuids.iter().zip(&config.drives) {
-            let options = FormatOptions::for_capacity(CAPACITY, config.segment_bytes_max);
+            let options = FormatOptions { segment_bytes: config.segment_bytes_max };
             let own = DriveIdentity { cluster, drive: *uuid };
             DriveStore::format(&env.disk, &drive.path, own, options)?;
             let id = *numbers.get(uuid).ok_or("a drive without a number")?;

@@ -33,6 +33,8 @@ use std::{sync::Arc, time::Duration};
 const PART_LEN_MIN: usize = 5 << 20;
 /// Shards of up to four units are sent in one burst, and written as one piece.
 const UNIT_LEN: usize = 64 << 10;
+/// Each shard of such an object has a long piece after its short ones, even under 4+2.
+const LONG_LEN_MIN: usize = 4 << 20;
 /// Short enough to be stored with the metadata.
 const HEAD_LEN: usize = 100;
 /// Longer than a run.
@@ -108,7 +110,7 @@ impl Write {
 impl World {
     /// `None`: of a key that `truth` does not follow.
     pub(super) fn draw_write(&mut self, object: Option<u64>) -> Result<Write, Failed> {
-        use Feature::{Appends, Encryption, FewRows, Locks, Multipart, Quota, Versions};
+        use Feature::{Appends, Encryption, FewRows, Locks, LongWrites, Multipart, Quota, Versions};
         let chances =
             [(Multipart, 35), (Appends, 30), (Locks, 20), (Encryption, 60), (Quota, 100), (Versions, 100)];
         let drawn =
@@ -133,6 +135,10 @@ impl World {
                 // One byte in a last row leaves its other data units empty.
                 let len = (self.seed.index(16) + 1) * UNIT_LEN + [0, 1, LEN][self.seed.index(3)];
                 vec![Bytes::from(bytes.repeat(len.div_ceil(LEN))).slice(..len)]
+            }
+            None if self.has(LongWrites) && self.seed.chance(15) => {
+                uses.insert(LongWrites);
+                vec![bytes.repeat(LONG_LEN_MIN.div_ceil(LEN)).into()]
             }
             Some(_) | None => vec![bytes],
         };

@@ -183,7 +183,7 @@ impl World {
         self.history.written += 1;
         let (number, is_large) = (self.history.written, self.seed.chance(percent));
         write.uses.retain(|feature| is_large || ![Feature::Multipart, Feature::Appends].contains(feature));
-        write.uses.remove(&Feature::FewRows);
+        write.uses.retain(|feature| ![Feature::FewRows, Feature::LongWrites].contains(feature));
         write.key = object_key(KEYS[self.seed.index(KEYS.len())]);
         write.pieces = vec![bytes_of(Value(number as u64), number + if is_large { LEN } else { 0 })];
         write.pieces.extend(write.uses.contains(&Feature::Appends).then(|| bytes_of(Value(0), LEN)));

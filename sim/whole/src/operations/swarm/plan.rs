@@ -26,10 +26,8 @@ impl Plan {
         let mut random = Seed::new(seed ^ 0x5a2a_4d01);
         let shape = SHAPES[random.index(SHAPES.len())];
         // These have random streams of their own, so they do not change what a seed draws for the others.
-        let others = features::ALL
-            .iter()
-            .copied()
-            .filter(|feature| ![Feature::Archive, Feature::History, Feature::FewRows].contains(feature));
+        let own = [Feature::Archive, Feature::History, Feature::FewRows, Feature::LongWrites];
+        let others = features::ALL.iter().copied().filter(|feature| !own.contains(feature));
         let mut on: Features = others.filter(|_| random.chance(65)).collect();
         for (feature, needed) in [
             (Feature::Locks, Feature::Versions),
@@ -59,6 +57,7 @@ impl Plan {
         add_wipes(&mut on, &mut steps, &mut Seed::new(seed ^ 0x72a7_c41e));
         add_history(&mut on, &mut steps, &mut Seed::new(seed ^ 0x4157_0273));
         on.extend(Seed::new(seed ^ 0x0f3e_7207).chance(65).then_some(Feature::FewRows));
+        on.extend(Seed::new(seed ^ 0x1096_3717).chance(65).then_some(Feature::LongWrites));
         let settings = Settings {
             machines: (shape.0 + 1).min(7),
             groups: 3,
