@@ -6,7 +6,7 @@ use super::{
 };
 use ashlar_runtime::{
     SimDisk,
-    disk::sim::{FaultKind, Operation, SimCache},
+    disk::sim::{FaultKind, Operation, SimCache, Survivors},
 };
 use ashlar_storage::{DriveStore, ShardUnit, StoreError, UNIT_MAX_LEN, UNITS_MAX};
 use ashlar_types::ShardId;
@@ -585,4 +585,38 @@ async fn pieces_are_short_while_the_queue_of_the_drive_is_long() {
         assert_eq!(is_one_piece, number < 4, "{number}");
     }
     gate.open();
+}
+
+#[tokio::test]
+async fn a_shard_of_long_and_short_pieces_is_whole_or_absent_after_a_power_cut_at_any_point() {
+    let drive = SimDrive::new(64 << 20);
+    let store = drive.open().await;
+    let (earlier, content) = (units(1, &[256 * K; 2]), units(2, &[&[64 * K; 70][..], &[777]].concat()));
+    put(&store, shard_id(1), &earlier).await.unwrap();
+    let (first, mut held_max) = (drive.disk.history().events.len(), 0);
+    let mut writer = store.put(meta(shard_id(2))).await.unwrap();
+    for (index, unit) in content.iter().enumerate() {
+        // Memory is scarce for a moment, in the middle of the second long piece. The last piece is long and ragged.
+        writer.allow_long_pieces(index != 42);
+        writer.append(unit.clone()).await.unwrap();
+        held_max = held_max.max(writer.held_bytes());
+    }
+    assert!(held_max > 1 << 20);
+    writer.commit().await.unwrap();
+    let history = drive.disk.history();
+    let last = history.events.len();
+    for end in first..=last {
+        for survivors in [Survivors::None, Survivors::All, Survivors::Random { seed: end as u64 }] {
+            let cut = SimDrive { disk: SimDisk::with_image(history.crash(end, survivors)), ..drive.clone() };
+            let store = cut.open().await;
+            assert!(get(&store, shard_id(1)).await.unwrap() == payload(&earlier));
+            match get(&store, shard_id(2)).await {
+                Err(StoreError::NotFound) if end < last => {}
+                read => assert!(
+                    read.is_ok_and(|read| read == payload(&content)),
+                    "{end} of {last}, {survivors:?}"
+                ),
+            }
+        }
+    }
 }
