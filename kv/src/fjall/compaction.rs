@@ -89,12 +89,12 @@ mod tests {
     #[test]
     fn writers_continue_when_the_deeper_levels_have_fallen_behind() {
         let (finished, finish) = channel();
-        std::thread::spawn(move || {
+        let _writer = ashlar_runtime::Tasks::real().worker("writer", move || {
             let (kv, _dir) = with_small_tables();
             (0..FLUSHES).for_each(|number| flush(&kv, number));
             let kept =
                 (0..FLUSHES).filter(|number| kv.get(Table::Current, &key(*number, 31)).unwrap().is_some());
-            finished.send(kept.count())
+            finished.send(kept.count()).unwrap();
         });
         assert_eq!(finish.recv_timeout(DEADLINE), Ok(FLUSHES.into()));
     }
@@ -109,6 +109,7 @@ mod tests {
             flush(&kv, number);
             // The engine's own step would hide its tables from ours.
             while buffers.database.compactions_completed() == steps {
+                buffers.check().unwrap();
                 std::thread::yield_now();
             }
             while upkeep.step(&store, busy).unwrap() {}
