@@ -13,9 +13,9 @@ use lsm_tree::AbstractTree;
 /// A store keeps the values with which it was created.
 const MERGED_BUFFERS: u8 = 16;
 pub(super) const TABLE_BYTES: u64 = 16 << 20;
-/// Writers wait at so many unmerged tables. Earlier releases do too, and must be able to continue after a rollback.
+/// The number of unmerged tables at which writers wait. Earlier releases have the same, and must continue after a rollback.
 const UNMERGED_TABLES_MAX: usize = 20;
-/// From so many on, the deeper levels are compacted in the background, so that the next merge need not wait for them.
+/// The number of unmerged tables from which [`catch_up`] compacts, so that their merge need not wait for the deeper levels.
 const CATCH_UP_TABLES: usize = 8;
 
 pub(super) fn strategy() -> Leveled {
@@ -55,7 +55,7 @@ mod tests {
     use tempfile::TempDir;
 
     const DEADLINE: Duration = Duration::from_secs(120);
-    /// Without the further steps, writers stop before so many.
+    /// The flushes of a test: enough to stop the writers of a store that does not catch up.
     const FLUSHES: u8 = 128;
 
     /// A store whose sorted tables are far smaller than its flushed ones, so that it soon falls behind.

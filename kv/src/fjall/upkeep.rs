@@ -14,7 +14,8 @@ use std::collections::BTreeMap;
 
 /// A step copies this fraction of a value file: 1 MiB of 64.
 const STEPS_PER_FILE: u64 = 64;
-/// The migration and compactions leave this much free: twice the space at which a node accepts objects again.
+/// The free space that the migration and full compactions leave, and that catching up needs to begin a step: twice the space at
+/// which a node accepts objects again.
 const AMPLE_BYTES: u64 = 512 << 20;
 /// Emptying a file leaves this much free, for the flush that precedes its deletion.
 const RESERVE_BYTES: u64 = 24 << 20;

@@ -349,7 +349,7 @@ impl Machine {
     pub(crate) fn config(&self) -> Config {
         let drives = self.state().configured.clone().into_iter();
         let nowhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 1));
-        // The least with which the first drives of a node write long pieces, of 512 KiB. Added ones get shorter segments.
+        // The least memory and segment size for long pieces, of 512 KiB. Drives that are added later get shorter segments.
         let (memory_limit, segment_bytes_max) = match self.shared.settings.has(Feature::LongWrites) {
             true => (1 << 30, 32 << 20),
             false => (512 << 20, 4 << 20),
