@@ -30,8 +30,9 @@ const INTERVAL_MIN: Duration = Duration::from_millis(250);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Between two checks of the space and of the grace; drives are reported as often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Space counts as short for so long after the monitor last found it so.
-const SHORT_FOR: Duration = Duration::from_secs(3);
+/// Space counts as short for so long after the monitor last found it so. A refused write is seen only once, and one wait for
+/// running reads covers only the deletions before it, so this allows several waits.
+const SHORT_FOR: Duration = EARLY_GRACE.saturating_mul(6);
 
 pub(crate) fn spec() -> Spec<Context> {
     let purpose = "frees the space of deleted and replaced objects after the read grace";

@@ -60,6 +60,8 @@ pub(super) enum Step {
     Unbalance,
     CheckBalance,
     CheckFreeSpace,
+    /// Fills the store, and deletes all objects in two steps. Their shards must go before the read grace ends.
+    FillAndEmpty,
     /// Asks for two more metadata groups.
     AddGroups,
     /// Waits until they are open.
@@ -126,8 +128,8 @@ const THREE: Shape = SHAPES[2];
 const LONG_GRACE: Duration = Duration::from_secs(3600);
 pub(super) const SHORT_GRACE: Duration = Duration::from_secs(5);
 
-/// Sequences that once caused a wrong `status` or a failed restore.
-pub const CASES: [&str; 13] = [
+/// Sequences that once caused a wrong `status`, a failed restore or a lack of space.
+pub const CASES: [&str; 14] = [
     "replace-drive",
     "wrong-clock",
     "outage-after-growth",
@@ -141,6 +143,7 @@ pub const CASES: [&str; 13] = [
     "restore-after-recover",
     "restore-after-replacements",
     "restore-before-join",
+    "emptied",
 ];
 
 /// Sequences in labelled racks that change what `bootstrap` chose.
@@ -291,6 +294,7 @@ impl Plan {
                 (THREE, [&[Backup][..], &replace(0), &replace(1), &replace(2), &[Restore(0)]].concat())
             }
             "restore-before-join" => (THREE, vec![Backup, Join, Rest, Restore(0)]),
+            "emptied" => (SHAPES[0], vec![Step::FillAndEmpty]),
             "racks" => (SEVEN, vec![Rest, Level(Rack), VotersSpread, Rest, Relabel(1)]),
             "rack-outage" => (TIGHT, vec![Level(Rack), Rest, Focus(1), RackOutage(40)]),
             "slow-drive-in-rack" => (TIGHT, vec![Level(Rack), Rest, SlowDrive]),
@@ -323,13 +327,17 @@ impl Plan {
             _ => return None,
         };
         let grace = match name {
-            "cancelled-drain" => LONG_GRACE,
+            "cancelled-drain" | "emptied" => LONG_GRACE,
             // The old copies become due after the shards have moved back.
             "cancelled-drain-collected" => Duration::from_secs(40),
             _ => SHORT_GRACE,
         };
         let racks = if GROWTH_CASES.contains(&name) { 3 } else { 0 };
-        let capacity = if name == "restripe-budget" { 128 << 20 } else { CAPACITY };
+        let capacity = match name {
+            "restripe-budget" => 128 << 20,
+            "emptied" => 32 << 20,
+            _ => CAPACITY,
+        };
         Some(Self { settings: Settings { racks, capacity, ..settings(shape, grace) }, steps, is_case: true })
     }
 }

@@ -1,14 +1,17 @@
-//! Checks of the use of space: balance, the free space that `status` shows, and the old copies of re-striping.
+//! Checks of the use of space: balance, the free space that `status` shows, early garbage collection, and the old copies of re-striping.
 
 use super::{
-    objects::put,
+    objects::{LIMIT, put},
     world::{Failed, World},
 };
 use ashlar_admin::status::free_space;
+use ashlar_catalog::{Ask, ask};
+use ashlar_datapath::EARLY_GRACE;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 
 const WRITES_AT_ONCE: usize = 10;
+const FILLER_LEN: usize = 500_000;
 /// The plan tolerates what chance explains: a fifth, with the few hundred shards that a drive has here.
 const FULLEST_PERCENT_MAX: usize = 125;
 /// Long enough to re-encode all objects of a case.
@@ -30,6 +33,27 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// The second half is deleted when the collection of the first has ended the shortage.
+    pub(super) fn fill_and_empty(&mut self) -> Result<(), Failed> {
+        while self.fill(WRITES_AT_ONCE, FILLER_LEN).is_ok() {}
+        let objects = Vec::from_iter(self.objects.expected());
+        if objects.len() < 2 * WRITES_AT_ONCE {
+            return Err(Failed(format!("writes have failed after {} objects", objects.len())));
+        }
+        for half in objects.chunks(objects.len().div_ceil(2)) {
+            self.delete(half.to_vec())?;
+            self.wait(3 * EARLY_GRACE.as_secs())?;
+        }
+        let (machine, group) = (self.any()?, self.bucket()?.group);
+        let rows = self.on(machine, move |running| async move {
+            running.metadata.ask(group, ask::Work, LIMIT).await.map(|work| work.garbage_rows)
+        })?;
+        match rows {
+            Ok(0) => Ok(()),
+            rows => Err(Failed(format!("an emptied store has these rows of garbage: {rows:?}"))),
+        }
     }
 
     pub(super) fn unbalance(&mut self) -> Result<(), Failed> {
