@@ -74,6 +74,12 @@ pub trait Kv: KvRead {
         0
     }
 
+    /// The free disk space that the store needs to compact removed rows away. Does not block. The default suits an engine
+    /// without files.
+    fn spare_bytes(&self) -> u64 {
+        0
+    }
+
     /// The cause, if the store has failed and that has a remedy.
     fn failure(&self) -> Option<Failure> {
         None

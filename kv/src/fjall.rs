@@ -14,7 +14,7 @@
 //!
 //! Any error but a damaged value poisons the store, snapshots of it included. `generation` is one database, `buffers` writes to it,
 //! `journal` handles the journals of earlier releases, `removed` makes removed rows visible to scans that count them,
-//! `rows` caches lookups, `compaction` keeps the engine's merges going, `memory` is what the stores of a node share.
+//! `rows` caches lookups, `compaction` flushes and merges, `memory` is what the stores of a node share.
 //! `inline` keeps small objects in the files of `values`, which `upkeep` maintains on the thread of `worker`.
 
 mod buffers;
@@ -365,6 +365,10 @@ impl Kv for FjallKv {
 
     fn stored_bytes(&self) -> u64 {
         self.generation().stored_bytes()
+    }
+
+    fn spare_bytes(&self) -> u64 {
+        self.generation().compaction().spare_bytes()
     }
 
     fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError> {

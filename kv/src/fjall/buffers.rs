@@ -4,7 +4,7 @@
 //! journal would write every row once more, and blocks all writers while it is synced.
 //!
 //! This uses items that the pinned release of the engine exports but does not document. Invariants:
-//!  - a buffer is sealed only between two batches, and the engine flushes sealed buffers in order, so a crash leaves a
+//!  - a buffer is sealed only between two batches, and sealed buffers are flushed in order, so a crash leaves a
 //!    prefix of the batches;
 //!  - the value files are flushed before a buffer that points into them is sealed;
 //!  - a snapshot never shows a part of a batch.
@@ -16,13 +16,20 @@ use ashlar_runtime::sync::{
     atomic::{AtomicU64, Ordering},
     lock,
 };
-use fjall::{Database, Keyspace, PersistMode, Readable, Snapshot, UserKey, UserValue};
+use fjall::{Database, Keyspace, Readable, Snapshot, UserKey, UserValue};
 use lsm_tree::AbstractTree;
-use std::collections::VecDeque;
+use std::{
+    collections::VecDeque,
+    io,
+    sync::mpsc::{Receiver, SyncSender, sync_channel},
+};
 
 const NO_BATCH: u64 = u64::MAX;
 /// The engine recalculates which versions are still read after this many closed snapshots. It has no call for that.
 const SNAPSHOTS_PER_RECALCULATION: usize = 10_000;
+/// Each flush adds at most one run of tables, and the engine stores their number in one byte. Only a store whose merges
+/// are postponed gets this far.
+const UNMERGED_RUNS_MAX: usize = 250;
 
 /// A row as the engine stores it. One without a value is removed.
 pub(super) type StoredRow = (UserKey, Option<UserValue>);
@@ -40,6 +47,10 @@ pub(super) struct Buffers {
     writing: AtomicU64,
     /// Sizes of the latest sealed buffers, newest first.
     sealed_bytes: Mutex<VecDeque<u64>>,
+    /// Keeps the snapshots of one recalculation from holding back another.
+    recalculating: Mutex<()>,
+    /// See [`Buffers::watch_seals`].
+    watches: Mutex<Vec<SyncSender<()>>>,
 }
 
 impl Buffers {
@@ -60,6 +71,8 @@ impl Buffers {
             writer,
             writing: AtomicU64::new(NO_BATCH),
             sealed_bytes,
+            recalculating: Mutex::default(),
+            watches: Mutex::default(),
         }
     }
 
@@ -127,23 +140,48 @@ impl Buffers {
     }
 
     fn seal_locked(&self) -> fjall::Result<()> {
-        self.check()?;
         self.values.flush()?;
-        let bytes = self.keyspace.tree.active_memtable().size();
-        if self.keyspace.rotate_memtable()? {
+        if let Some(sealed) = self.keyspace.tree.rotate_memtable() {
             let mut sizes = lock(&self.sealed_bytes);
-            sizes.push_front(bytes);
+            sizes.push_front(sealed.size());
             sizes.truncate(self.sealed());
+            for watch in lock(&self.watches).iter() {
+                // A full channel wakes its thread too.
+                let _ = watch.try_send(());
+            }
         }
         Ok(())
     }
 
-    /// Flushes on the calling thread, because the engine's may be in a long compaction. Writers are not blocked.
+    /// A channel that has a message after a buffer was sealed, until [`Self::close_watches`].
+    pub(super) fn watch_seals(&self) -> Receiver<()> {
+        let (sender, receiver) = sync_channel(1);
+        lock(&self.watches).push(sender);
+        receiver
+    }
+
+    pub(super) fn close_watches(&self) {
+        lock(&self.watches).clear();
+    }
+
+    /// Flushes on the calling thread, because those of `compaction` may be in a long merge. Writers are not blocked.
     pub(super) fn persist(&self) -> fjall::Result<()> {
         self.seal()?;
+        self.flush()
+    }
+
+    /// Returns when the buffers that were sealed before are durable.
+    pub(super) fn flush(&self) -> fjall::Result<()> {
         let tree = &self.keyspace.tree;
         let flushing = tree.get_flush_lock();
-        tree.flush(&flushing, self.obsolete_below())?;
+        if self.sealed() == 0 {
+            return Ok(());
+        }
+        if tree.l0_run_count() >= UNMERGED_RUNS_MAX {
+            let full = io::Error::new(io::ErrorKind::StorageFull, "compaction has waited too long for space");
+            return Err(full.into());
+        }
+        tree.flush(&flushing, self.recalculate_obsolete())?;
         Ok(())
     }
 
@@ -157,9 +195,14 @@ impl Buffers {
         self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
     }
 
+    /// The same, with the snapshots that have closed lately.
+    fn recalculate_obsolete(&self) -> lsm_tree::SeqNo {
+        let _recalculating = lock(&self.recalculating);
+        (0..SNAPSHOTS_PER_RECALCULATION).for_each(|_| drop(self.database.snapshot()));
+        self.obsolete_below()
+    }
+
     /// Frees the flushed buffers and deletes the compacted table files that no snapshot reads.
-    ///
-    /// The engine does that only when it seals the next buffer, so each store would keep one outside the budget.
     pub(super) fn release_old_versions(&self) -> fjall::Result<()> {
         let tree = &self.keyspace.tree;
         if tree.version_free_list_len() == 0 {
@@ -167,13 +210,7 @@ impl Buffers {
         }
         // A version is released only after a later sequence number was published.
         self.write(std::iter::empty())?;
-        (0..SNAPSHOTS_PER_RECALCULATION).for_each(|_| drop(self.database.snapshot()));
-        let unread_below = self.obsolete_below();
+        let unread_below = self.recalculate_obsolete();
         Ok(tree.get_version_history_lock().maintenance(self.keyspace.path(), unread_below)?)
-    }
-
-    /// Fails if the engine's background thread has.
-    pub(super) fn check(&self) -> fjall::Result<()> {
-        self.database.persist(PersistMode::Buffer)
     }
 }

@@ -1,12 +1,28 @@
-//! The settings of the engine's compaction, and the steps that the engine omits.
+//! The threads that flush a store's sealed buffers and compact its tables, in place of the engine's own.
 //!
-//! The engine takes one step after each flush, on the level that is furthest over its size. A step usually moves one table down one
-//! level, so a store with several levels falls behind. Its writers then wait, and without their flushes no further step follows.
+//! The engine's threads take one compaction step after each flush, so a store with several levels falls behind until its writers
+//! wait for good. They also begin merges that the disk cannot hold, whose files then keep it full. These take steps until none is
+//! due, and postpone a merge that does not fit.
 
-use super::{buffers::Buffers, generation::Generation};
+use super::{buffers::Buffers, failure::FailureState, io_error, memory::Shared};
 use crate::KvError;
+use ashlar_runtime::{
+    Disk, RealDisk,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+        lock,
+    },
+};
 use fjall::compaction::Leveled;
-use lsm_tree::AbstractTree;
+use lsm_tree::{AbstractTree, compaction::Choice};
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    path::PathBuf,
+    sync::mpsc::{Receiver, RecvTimeoutError},
+    thread::{Builder, JoinHandle},
+    time::Duration,
+};
 
 /// Flushed buffers that are merged into the sorted tables at a time, and the size of those tables. Their product is the size of
 /// the youngest level, which each merge rewrites. More buffers mean fewer rewrites, but a scan reads all of them.
@@ -15,43 +31,192 @@ const MERGED_BUFFERS: u8 = 16;
 pub(super) const TABLE_BYTES: u64 = 16 << 20;
 /// The number of unmerged tables at which writers wait. Earlier releases have the same, and must continue after a rollback.
 const UNMERGED_TABLES_MAX: usize = 20;
-/// The number of unmerged tables from which [`catch_up`] compacts, so that their merge need not wait for the deeper levels.
-const CATCH_UP_TABLES: usize = 8;
+/// More than two merges write. A merge is not measured while this much is free for it.
+const MERGE_BYTES_MAX: u64 = 2 << 30;
+/// A merge leaves this much free for other writes, or as much as it takes if that is less.
+const MARGIN_BYTES: u64 = 64 << 20;
+/// The space for the flushed tables of one merge, and for merging them with the youngest level.
+const SPARE_BYTES_MAX: u64 = 4 * MERGED_BUFFERS as u64 * TABLE_BYTES;
+/// The pause of a merge that waits for space.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) fn strategy() -> Leveled {
     Leveled::default().with_l0_threshold(MERGED_BUFFERS).with_table_target_size(TABLE_BYTES)
 }
 
-pub(super) fn is_full(buffers: &Buffers) -> bool {
-    buffers.keyspace.l0_table_count() >= UNMERGED_TABLES_MAX
+/// Dropping it waits for the end of the current steps.
+pub(super) struct Compaction {
+    store: Arc<Store>,
+    threads: Vec<JoinHandle<()>>,
 }
 
-/// Takes a step on the calling thread, unless the engine still has time for it. Returns whether the tables have changed.
-pub(super) fn catch_up(store: &Generation) -> Result<bool, KvError> {
-    let buffers = &store.inline().buffers;
-    Ok(buffers.keyspace.l0_table_count() >= CATCH_UP_TABLES && store.settle(step(buffers))?)
+struct Store {
+    path: PathBuf,
+    buffers: Arc<Buffers>,
+    shared: Arc<Shared>,
+    failed: Arc<FailureState>,
+    /// The next merge does not fit on the disk.
+    is_postponed: AtomicBool,
+    /// The size of the tables before the last step.
+    table_bytes: AtomicU64,
 }
 
-fn step(buffers: &Buffers) -> fjall::Result<bool> {
-    let (tree, strategy) = (&buffers.keyspace.tree, &buffers.keyspace.config.compaction_strategy);
-    let before = tree.current_version().id();
-    tree.compact(strategy.clone(), buffers.obsolete_below())?;
-    let has_changed = tree.current_version().id() != before;
-    // The replaced files would otherwise take space until the next flush.
-    if has_changed {
-        buffers.release_old_versions()?;
+/// Space that counts in [`Shared::merging_bytes`] until this is dropped.
+pub(super) struct Reserved<'a> {
+    shared: &'a Shared,
+    bytes: u64,
+}
+
+impl<'a> Reserved<'a> {
+    /// The space for a merge of so many bytes, if it fits beside the running ones.
+    pub(super) fn new(shared: &'a Shared, table_bytes: u64, free_bytes: u64) -> Option<Self> {
+        let bytes = table_bytes + table_bytes.min(MARGIN_BYTES);
+        let mut merging = lock(&shared.merging_bytes);
+        (bytes <= free_bytes.saturating_sub(*merging)).then(|| {
+            *merging += bytes;
+            Self { shared, bytes }
+        })
     }
-    Ok(has_changed)
+}
+
+impl Drop for Reserved<'_> {
+    fn drop(&mut self) {
+        *lock(&self.shared.merging_bytes) -= self.bytes;
+    }
+}
+
+impl Compaction {
+    pub(super) fn start(
+        path: PathBuf,
+        buffers: &Arc<Buffers>,
+        shared: &Arc<Shared>,
+        failed: &Arc<FailureState>,
+    ) -> Result<Self, KvError> {
+        let store = Arc::new(Store {
+            path,
+            buffers: Arc::clone(buffers),
+            shared: Arc::clone(shared),
+            failed: Arc::clone(failed),
+            is_postponed: AtomicBool::new(false),
+            table_bytes: AtomicU64::new(0),
+        });
+        let mut compaction = Self { store, threads: Vec::new() };
+        for number in 0..shared.options.workers {
+            let role = match number {
+                0 => Role::Measures(None),
+                1 => Role::Flushes,
+                _ => Role::Merges,
+            };
+            let (store, seals) = (Arc::clone(&compaction.store), buffers.watch_seals());
+            let thread = Builder::new().name("kv-tables".into()).spawn(move || store.run(role, &seals));
+            compaction.threads.push(thread.map_err(io_error("start a thread"))?);
+        }
+        Ok(compaction)
+    }
+
+    /// See [`Kv::spare_bytes`](crate::Kv::spare_bytes). Removals add at most as much as the tables have, and a merge rewrites both.
+    pub(super) fn spare_bytes(&self) -> u64 {
+        (3 * self.store.table_bytes.load(Ordering::Relaxed)).min(SPARE_BYTES_MAX)
+    }
+
+    /// Whether writers have to wait for a merge. They do not wait for a postponed one, because deletes may free its space.
+    pub(super) fn is_behind(&self) -> bool {
+        self.store.buffers.keyspace.l0_table_count() >= UNMERGED_TABLES_MAX
+            && !self.store.is_postponed.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Compaction {
+    fn drop(&mut self) {
+        self.store.buffers.close_watches();
+        for thread in self.threads.drain(..) {
+            // The thread catches its panics.
+            let _ = thread.join();
+        }
+    }
+}
+
+/// The work of one thread.
+enum Role {
+    /// Only flushes. A store with several threads has one such.
+    Flushes,
+    /// Also merges, if the disk has room for any merge.
+    Merges,
+    /// Also measures the next merge on a disk that has less. Each store has one such thread, so two never measure the same merge.
+    /// The field is the last result, with the id of the tables' version: choosing a merge is slow in a large store.
+    Measures(Option<(u64, u64)>),
+}
+
+impl Store {
+    /// The store's next caller gets `Failed` after an error or a panic.
+    fn run(&self, mut role: Role, seals: &Receiver<()>) {
+        let mut step =
+            || catch_unwind(AssertUnwindSafe(|| self.step(&mut role))).unwrap_or(Err(KvError::Failed));
+        while self.failed.check().is_ok()
+            && let Ok(pause) = self.failed.settle(&self.path, step())
+            && seals.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected)
+        {}
+    }
+
+    /// Returns the pause before the next step, which a sealed buffer ends.
+    fn step(&self, role: &mut Role) -> Result<Duration, KvError> {
+        let (keyspace, path) = (&self.buffers.keyspace, self.path.display());
+        self.buffers.flush()?;
+        // Flushed buffers take memory until then, and replaced table files take space.
+        self.buffers.release_old_versions()?;
+        let table_bytes = keyspace.disk_space();
+        self.table_bytes.store(table_bytes, Ordering::Relaxed);
+        if matches!(role, Role::Flushes) {
+            return Ok(Duration::MAX);
+        }
+        // A merge reports the error of a disk that cannot be asked.
+        let free = RealDisk.usage(&self.path).map_or(u64::MAX, |usage| usage.available_bytes);
+        let mut reserved = Reserved::new(&self.shared, table_bytes.min(MERGE_BYTES_MAX), free);
+        if reserved.is_none() {
+            let Role::Measures(last) = role else { return Ok(Duration::MAX) };
+            let bytes = self.next_merge_bytes(last);
+            reserved = Reserved::new(&self.shared, bytes, free);
+            if reserved.is_none() {
+                if !self.is_postponed.swap(true, Ordering::Relaxed) {
+                    let merge_mib = bytes.div_ceil(1 << 20);
+                    tracing::warn!(%path, merge_mib, "compaction of a metadata replica waits for free space");
+                }
+                return Ok(RETRY_PAUSE);
+            }
+        }
+        if self.is_postponed.swap(false, Ordering::Relaxed) {
+            tracing::info!(%path, "compaction of a metadata replica resumed");
+        }
+        let before = keyspace.tree.current_version().id();
+        let strategy = keyspace.config.compaction_strategy.clone();
+        keyspace.tree.compact(strategy, self.buffers.obsolete_below()).map_err(fjall::Error::from)?;
+        self.buffers.release_old_versions()?;
+        drop(reserved);
+        Ok(if keyspace.tree.current_version().id() == before { Duration::MAX } else { Duration::ZERO })
+    }
+
+    /// The size of the tables that the next step rewrites. If another thread of the store is merging, this may be the size of
+    /// that merge, whose reservation covers both.
+    fn next_merge_bytes(&self, last: &mut Option<(u64, u64)>) -> u64 {
+        let keyspace = &self.buffers.keyspace;
+        let (version, strategy) = (keyspace.tree.current_version(), &keyspace.config.compaction_strategy);
+        last.take_if(|(id, _)| *id != version.id());
+        let (_, bytes) = last.get_or_insert_with(|| {
+            #[expect(clippy::default_trait_access, reason = "the engine does not export this type")]
+            let choice = strategy.choose(&version, keyspace.tree.tree_config(), &Default::default());
+            let Choice::Merge(input) = choice else { return (version.id(), 0) };
+            let tables = version.iter_tables().filter(|table| input.table_ids.contains(&table.id()));
+            (version.id(), tables.map(|table| table.metadata.file_size).sum())
+        });
+        *bytes
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        Batch, FjallKv, FjallOptions, Kv, KvRead, Table,
-        fjall::upkeep::{Conditions, Upkeep},
-    };
-    use std::{sync::mpsc::channel, time::Duration};
+    use crate::{Batch, FjallKv, FjallOptions, Kv, KvRead, Table};
+    use std::sync::mpsc::channel;
     use tempfile::TempDir;
 
     const DEADLINE: Duration = Duration::from_secs(120);
@@ -97,23 +262,5 @@ mod tests {
             finished.send(kept.count()).unwrap();
         });
         assert_eq!(finish.recv_timeout(DEADLINE), Ok(FLUSHES.into()));
-    }
-
-    #[test]
-    fn the_upkeep_compacts_the_deeper_levels_before_writers_wait() {
-        let ((kv, _dir), mut upkeep) = (with_small_tables(), Upkeep::default());
-        let (store, busy) = (kv.generation(), Conditions { free_bytes: 1 << 40, is_idle: false });
-        let buffers = &store.inline().buffers;
-        for number in 0..FLUSHES {
-            let steps = buffers.database.compactions_completed();
-            flush(&kv, number);
-            // The engine's own step would hide its tables from ours.
-            while buffers.database.compactions_completed() == steps {
-                buffers.check().unwrap();
-                std::thread::yield_now();
-            }
-            while upkeep.step(&store, busy).unwrap() {}
-            assert!(!is_full(buffers), "after {number}");
-        }
     }
 }

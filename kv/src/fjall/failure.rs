@@ -5,7 +5,7 @@ use ashlar_runtime::{
     disk::{io_causes, is_out_of_files},
     sync::atomic::{AtomicBool, Ordering},
 };
-use std::{io::ErrorKind, sync::OnceLock};
+use std::{io::ErrorKind, path::Path, sync::OnceLock};
 
 #[derive(Default)]
 pub(super) struct FailureState {
@@ -20,6 +20,16 @@ impl FailureState {
             self.cause.get_or_init(|| cause);
         }
         !self.has_failed.swap(true, Ordering::AcqRel)
+    }
+
+    /// Records an error of the store in `path`, and logs the first.
+    pub(super) fn settle<T>(&self, path: &Path, result: Result<T, KvError>) -> Result<T, KvError> {
+        result.inspect_err(|error| {
+            if self.record(error) {
+                let cause = std::error::Error::source(error).map(tracing::field::display);
+                tracing::error!(path = %path.display(), %error, cause, "key-value engine failed");
+            }
+        })
     }
 
     pub(super) fn check(&self) -> Result<(), KvError> {

@@ -3,7 +3,7 @@
 use super::{
     super::{Batch, Direction, KEY_LEN_MAX, KeyRange, KvError, Table, Visit},
     buffers::Buffers,
-    compaction,
+    compaction::{self, Compaction},
     failure::FailureState,
     inline::Inline,
     io_error,
@@ -46,19 +46,22 @@ pub(super) struct Generation {
     pub(super) path: PathBuf,
     pub(super) shared: Arc<Shared>,
     /// `None` only while dropping.
-    open: Option<Inline>,
+    open: Option<Engine>,
     /// See [`Kv::separate_values`](crate::Kv::separate_values).
     separates: AtomicBool,
     /// Removals since the last full compaction.
     pub(super) removed_rows: AtomicU64,
-    /// A full compaction is running.
-    pub(super) is_compacting: AtomicBool,
     pub(super) pins: Arc<Pins>,
     pub(super) rows: Rows,
     /// Of the whole store.
     failed: Arc<FailureState>,
     /// Its files go with it.
     abandoned: AtomicBool,
+}
+
+struct Engine {
+    compaction: Compaction,
+    inline: Inline,
 }
 
 impl Generation {
@@ -71,17 +74,17 @@ impl Generation {
         if path.is_dir() {
             retire_journals(&path, shared)?;
         }
-        let buffers = open_engine(&path, shared)?;
+        let buffers = Arc::new(open_engine(&path, shared)?);
         let removed_rows = AtomicU64::new(buffers.keyspace.tree.tombstone_count());
         let inline = Inline::open(buffers, VALUE_FILE_BUFFERS * shared.options.memtable_bytes)?;
+        let compaction = Compaction::start(path.clone(), &inline.buffers, shared, failed)?;
         let generation = Arc::new(Self {
             number,
             path,
             shared: Arc::clone(shared),
-            open: Some(inline),
+            open: Some(Engine { compaction, inline }),
             separates: AtomicBool::new(false),
             removed_rows,
-            is_compacting: AtomicBool::new(false),
             pins: Arc::default(),
             rows: Rows::new(&shared.rows),
             failed: Arc::clone(failed),
@@ -105,6 +108,14 @@ impl Generation {
     }
 
     pub(super) fn inline(&self) -> &Inline {
+        &self.engine().inline
+    }
+
+    pub(super) fn compaction(&self) -> &Compaction {
+        &self.engine().compaction
+    }
+
+    fn engine(&self) -> &Engine {
         self.open.as_ref().expect("taken only by drop")
     }
 
@@ -127,12 +138,7 @@ impl Generation {
 
     /// Remembers an engine error: see the contract of `kv`.
     pub(super) fn settle<T>(&self, result: Result<T, impl Into<KvError>>) -> Result<T, KvError> {
-        result.map_err(Into::into).inspect_err(|error| {
-            if self.failed.record(error) {
-                let cause = std::error::Error::source(error).map(tracing::field::display);
-                tracing::error!(path = %self.path.display(), %error, cause, "key-value engine failed");
-            }
-        })
+        self.failed.settle(&self.path, result.map_err(Into::into))
     }
 
     /// A read that had no file handle, or met a damaged value, says nothing about other rows.
@@ -167,11 +173,6 @@ impl Generation {
         let _ = self.settle(self.buffers().seal());
     }
 
-    /// The thread of the engine that flushes and compacts says nothing when it ends with an error; this asks.
-    pub(super) fn notice_failure(&self) {
-        let _ = self.settle(self.buffers().check());
-    }
-
     /// Waits until the engine and the budget have room for a batch.
     pub(super) fn make_room(&self) -> Result<(), KvError> {
         let overdue = self.pinned_bytes() / self.shared.options.write_buffer_bytes.max(1);
@@ -180,18 +181,13 @@ impl Generation {
         }
         loop {
             self.check()?;
-            let is_full = compaction::is_full(self.buffers());
-            if self.shared.relieve() && !is_full && self.buffers().sealed() < WAITING_BUFFERS {
+            let is_behind = self.compaction().is_behind();
+            if self.shared.relieve() && !is_behind && self.buffers().sealed() < WAITING_BUFFERS {
                 return Ok(());
             }
-            self.notice_failure();
-            // The engine's thread may be waiting for the end of that compaction.
-            if self.is_compacting.load(Ordering::Relaxed) && self.is_flushing() {
-                self.persist()?;
-            }
-            if !(is_full && compaction::catch_up(self)?) {
-                self.shared.pause();
-            }
+            // The threads that flush may be in a long merge.
+            self.settle(self.buffers().flush())?;
+            self.shared.pause();
         }
     }
 
@@ -319,7 +315,7 @@ impl Drop for Generation {
             // An error is logged, and the next open replays more of the Raft log.
             let _ = self.persist();
         }
-        // The database ends its worker here; files go only after that.
+        // The threads of `compaction` end here; files go only after that.
         self.open = None;
         if self.abandoned.load(Ordering::Acquire)
             && let Err(error) = fs::remove_dir_all(&self.path)
@@ -338,7 +334,7 @@ fn open_engine(path: &Path, shared: &Shared) -> fjall::Result<Buffers> {
     let filter = drops.clone();
     let mut config = Database::builder(path)
         .max_cached_files(Some(shared.options.open_files))
-        .worker_threads(shared.options.workers)
+        .worker_threads_unchecked(0)
         .with_compaction_filter_factories(std::sync::Arc::new(move |keyspace| {
             (keyspace == KEYSPACE).then(|| std::sync::Arc::new(filter.clone()) as _)
         }))

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{Batch, Change, Direction, KeyRange, KvError, Table, Visit, row_digest};
 use ashlar_runtime::sync::{
-    Mutex,
+    Arc, Mutex,
     atomic::{AtomicU64, Ordering},
     lock,
 };
@@ -107,7 +107,7 @@ impl Usage {
 
 /// All batches of a generation pass through this, and the reads of `Inline`.
 pub(super) struct Inline {
-    pub(super) buffers: Buffers,
+    pub(super) buffers: Arc<Buffers>,
     /// A value file ends with the batch that reaches this length.
     pub(super) file_bytes: u64,
     writer: Mutex<Writer>,
@@ -158,7 +158,7 @@ impl Writer {
 }
 
 impl Inline {
-    pub(super) fn open(buffers: Buffers, file_bytes: u64) -> Result<Self, KvError> {
+    pub(super) fn open(buffers: Arc<Buffers>, file_bytes: u64) -> Result<Self, KvError> {
         let (view, mut files) = (buffers.snapshot(), BTreeMap::new());
         for row in view.prefix(&buffers.keyspace, [USAGE]) {
             let (key, value) = row.into_inner()?;

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-/// The engine tells nobody when it has written a buffer out.
+/// The pause of a writer that waits for a flush or a merge.
 const LOOK_AGAIN: Duration = Duration::from_millis(2);
 
 pub(super) struct Shared {
@@ -24,6 +24,8 @@ pub(super) struct Shared {
     pub(super) upkeep_turn: std::sync::Mutex<()>,
     /// The turn of the one store that may empty value files on a disk that is short of space.
     pub(super) collecting: Mutex<std::sync::Weak<()>>,
+    /// The disk space that the running merges of all stores may take.
+    pub(super) merging_bytes: Mutex<u64>,
     stores: Mutex<Vec<Weak<Generation>>>,
     /// Read-locked while a thread holds the stores of others, which keeps them open.
     borrowed: RwLock<()>,
@@ -39,6 +41,7 @@ impl Shared {
             rows: Arc::new(RowCache::new(options.cache_bytes / 4)),
             upkeep_turn: std::sync::Mutex::default(),
             collecting: Mutex::default(),
+            merging_bytes: Mutex::default(),
             stores: Mutex::default(),
             borrowed: RwLock::new(()),
             pause: Condvar::new(),
@@ -93,12 +96,7 @@ impl Shared {
         if let Some(largest) = idle.max_by_key(|store| store.write_buffer_bytes()) {
             largest.flush_soon();
         }
-        let room = total < budget + budget / 4;
-        if !room {
-            // A store whose engine gave up would hold its buffers for ever.
-            stores.iter().for_each(|store| store.notice_failure());
-        }
-        room
+        total < budget + budget / 4
     }
 
     pub(super) fn pause(&self) {

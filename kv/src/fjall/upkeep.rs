@@ -1,10 +1,10 @@
 //! The background work of a store with value files, one step at a time: `worker` calls it.
 //!
-//! In order of urgency: catch up with compaction, delete empty value files, empty those with damage or much garbage, migrate plain
-//! rows, compact the tables of an idle store, and release their old versions. Work that needs more space than the disk has waits.
+//! In order of urgency: delete empty value files, empty those with damage or much garbage, migrate plain rows,
+//! compact the tables of an idle store, and release their old versions. Work that needs more space than the disk has waits.
 
 use super::{
-    compaction::{self, TABLE_BYTES},
+    compaction::{Reserved, TABLE_BYTES},
     generation::Generation,
     inline::Usage,
 };
@@ -14,15 +14,14 @@ use std::collections::BTreeMap;
 
 /// A step copies this fraction of a value file: 1 MiB of 64.
 const STEPS_PER_FILE: u64 = 64;
-/// The free space that the migration and full compactions leave, and that catching up needs to begin a step: twice the space at
-/// which a node accepts objects again.
+/// The free space that the migration leaves: twice the space at which a node with small tables accepts objects again.
 const AMPLE_BYTES: u64 = 512 << 20;
 /// Emptying a file leaves this much free, for the flush that precedes its deletion.
 const RESERVE_BYTES: u64 = 24 << 20;
 /// A file is emptied at this share of garbage. A busy store waits longer, because more of the file may be removed soon.
 const BUSY_GARBAGE_PERCENT: u64 = 50;
 const IDLE_GARBAGE_PERCENT: u64 = 20;
-/// Larger tables are left to the engine's own compaction, because a full one suspends it.
+/// Larger tables are left to the steps of `compaction`, because a full one suspends them.
 const COMPACTED_BYTES_MAX: u64 = 1 << 30;
 /// The tables are compacted after removals of one in so many of their entries.
 const REMOVED_PART: u64 = 8;
@@ -62,8 +61,7 @@ impl Upkeep {
         for (file, _) in self.forgotten.extract_if(.., |(_, mark)| !store.pins.is_open_before(*mark)) {
             store.inline().buffers.values.delete(file)?;
         }
-        let has_more = conditions.free_bytes >= AMPLE_BYTES && compaction::catch_up(store)?
-            || self.collect(store, conditions, turn)?
+        let has_more = self.collect(store, conditions, turn)?
             || self.search(store)?
             || self.migrate(store, conditions)?
             || conditions.is_idle && self.compact(store, conditions)?;
@@ -181,20 +179,18 @@ impl Upkeep {
         Ok(true)
     }
 
-    /// The engine compacts only after writes, so an idle store would keep its removed rows.
+    /// Other compactions follow only writes, so an idle store would keep its removed rows.
     fn compact(&mut self, store: &Generation, conditions: Conditions) -> Result<bool, KvError> {
         let (inline, keyspace) = (store.inline(), &store.inline().buffers.keyspace);
         let (removed, bytes) = (store.removed_rows.load(Ordering::Relaxed), keyspace.disk_space());
         let is_due = self.has_obsolete_rows || removed * REMOVED_PART > keyspace.approximate_len() as u64;
         if is_due
             && (step_bytes(store)..=COMPACTED_BYTES_MAX).contains(&bytes)
-            && bytes + AMPLE_BYTES <= conditions.free_bytes
             && let Ok(_turn) = store.shared.upkeep_turn.try_lock()
+            && let Some(_reserved) = Reserved::new(&store.shared, bytes, conditions.free_bytes)
         {
             store.settle(inline.checkpoint())?;
-            store.is_compacting.store(true, Ordering::Relaxed);
             store.settle(inline.buffers.compact(TABLE_BYTES))?;
-            store.is_compacting.store(false, Ordering::Relaxed);
             store.removed_rows.fetch_sub(removed, Ordering::Relaxed);
             self.has_obsolete_rows = false;
             return Ok(true);

@@ -1,6 +1,6 @@
 //! The thread of a store that flushes its value files and paces `upkeep`.
 //!
-//! Like the engine's threads it is not one of `runtime`: the simulation does not run this engine.
+//! Like the threads of `compaction` it is not one of `runtime`: the simulation does not run this engine.
 
 use super::{
     generation::Generation,
