@@ -281,6 +281,11 @@ impl StateMachine {
         self.kv.stored_bytes()
     }
 
+    /// See [`Kv::spare_bytes`].
+    pub fn spare_bytes(&self) -> u64 {
+        self.kv.spare_bytes()
+    }
+
     fn cached(&self) -> std::sync::RwLockReadGuard<'_, Cached> {
         sync::read(&self.cached)
     }

@@ -46,7 +46,12 @@ fn gated(config: &mut MetadataConfig) {
     let memory = FjallMemory::new(FjallOptions::default());
     config.open_kv = Arc::new(move |dir: &Path| {
         let before_install = if dir.ends_with(format!("group-{GROUP}/kv")) { wait_at_gate } else { || () };
-        Ok(Arc::new(Hooked { kv: memory.open(dir)?, before_write: || Ok(()), before_install }))
+        Ok(Arc::new(Hooked {
+            kv: memory.open(dir)?,
+            before_write: || Ok(()),
+            before_install,
+            spare_bytes: || 0,
+        }))
     });
 }
 

@@ -1,8 +1,9 @@
 //! Free space on the device of the metadata directory.
 //!
 //! A log or table that runs out of space stops, along with its replicas. So a node that is low on space
-//! accepts no new objects into its tables, but still accepts deletes. If other programs use up the rest, a
-//! placeholder file, the ballast, is removed to make room for deletes. Replicas that stopped anyway are
+//! accepts no new objects into its tables, but still accepts deletes. The space that the largest replica needs for
+//! compaction does not count as free for that, because only compaction frees deleted rows. If other programs use up
+//! the rest, a placeholder file, the ballast, is removed to make room for deletes. Replicas that stopped anyway are
 //! reopened once there is space.
 //!
 //! ```text
@@ -100,7 +101,7 @@ async fn look(node: &MetadataNode, seen: &mut u64, ballast_fails: &mut bool) -> 
     let (disk, dir): (_, PathBuf) = (Arc::clone(&node.shared.env.disk), node.config.dir.clone());
     let (has_ballast, before) = (node.config.ballast, *seen);
     let looking = node.shared.apply_pool.run(move || {
-        // The engine's own threads fail without a cause, so the open file limit is probed here.
+        // A replica may stop without a cause, so the open file limit is probed here.
         if let Err(error) = disk.open(&dir.join("lock"), OpenMode::Read)
             && is_out_of_files(&error)
         {
@@ -128,7 +129,9 @@ async fn look(node: &MetadataNode, seen: &mut u64, ballast_fails: &mut bool) -> 
         tracing::warn!(%error, "cannot create or release `metadata/ballast`, the reserve for a full disk; retrying");
     }
     let room = &node.shared.room;
-    room.set(marks.is_short(room.is_short(), available), node.shared.env.clock.monotonic());
+    let spare = node.replicas.read().values().map(|replica| replica.state_shared().spare_bytes()).max();
+    let for_objects = available.saturating_sub(spare.unwrap_or(0));
+    room.set(marks.is_short(room.is_short(), for_objects), node.shared.env.clock.monotonic());
     node.shared.log.get().limit_spares(available);
     *seen = available;
     !marks.is_cramped(available)

@@ -1,4 +1,4 @@
-//! Tables whose writes a test can fail, and whose installs it can delay.
+//! Tables whose writes a test can fail, whose installs it can delay, and whose need for space it can set.
 
 use ashlar_kv::{Batch, Direction, FjallKv, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit};
 use bytes::Bytes;
@@ -7,6 +7,7 @@ pub(super) struct Hooked {
     pub(super) kv: FjallKv,
     pub(super) before_write: fn() -> Result<(), KvError>,
     pub(super) before_install: fn(),
+    pub(super) spare_bytes: fn() -> u64,
 }
 
 impl KvRead for Hooked {
@@ -37,6 +38,10 @@ impl Kv for Hooked {
 
     fn snapshot(&self) -> Result<Box<dyn KvRead>, KvError> {
         self.kv.snapshot()
+    }
+
+    fn spare_bytes(&self) -> u64 {
+        (self.spare_bytes)()
     }
 
     fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError> {

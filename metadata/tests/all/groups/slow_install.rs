@@ -38,7 +38,12 @@ fn gated<const TEST: usize>(config: &mut MetadataConfig) {
     config.open_kv = Arc::new(|dir: &Path| {
         let kv = FjallKv::open(dir, FjallOptions::default())?;
         Ok(if dir.ends_with(format!("group-{GROUP}/kv")) {
-            Arc::new(Hooked { kv, before_write: || Ok(()), before_install: wait_at_gate::<TEST> })
+            Arc::new(Hooked {
+                kv,
+                before_write: || Ok(()),
+                before_install: wait_at_gate::<TEST>,
+                spare_bytes: || 0,
+            })
         } else {
             Arc::new(kv)
         })

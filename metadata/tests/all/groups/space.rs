@@ -1,7 +1,8 @@
 //! Stories of devices that are full for a moment, and of a process at its open file limit.
 
-use crate::groups::cluster::{Cluster, GROUP, Member, make_bucket, partition, put, until, versions};
+use crate::groups::cluster::{Cluster, GROUP, LIMIT, Member, make_bucket, partition, put, until, versions};
 use crate::groups::hooked::Hooked;
+use ashlar_catalog::{MetadataApi, MetadataError, command::Command};
 use ashlar_kv::{FjallKv, FjallOptions, KvError};
 use ashlar_metadata::{MetadataConfig, node::Condition};
 use std::{
@@ -10,7 +11,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicI32, Ordering},
+        atomic::{AtomicI32, AtomicU64, Ordering},
     },
 };
 
@@ -30,7 +31,7 @@ fn fail_if_full() -> Result<(), KvError> {
 fn filled(config: &mut MetadataConfig) {
     config.open_kv = Arc::new(|dir: &Path| {
         let kv = FjallKv::open(dir, FjallOptions::default())?;
-        Ok(Arc::new(Hooked { kv, before_write: fail_if_full, before_install: || () }))
+        Ok(Arc::new(Hooked { kv, before_write: fail_if_full, before_install: || (), spare_bytes: || 0 }))
     });
 }
 
@@ -62,4 +63,29 @@ async fn replicas_that_found_no_space_or_file_handle_are_opened_again() {
         cluster.settle(GROUP).await;
     }
     assert_eq!(versions(&client).await, 5);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_objects_do_not_take_the_space_that_compaction_needs() {
+    static SPARE: AtomicU64 = AtomicU64::new(0);
+    let cluster = Cluster::of_three(|config| {
+        config.open_kv = Arc::new(|dir: &Path| {
+            let kv = FjallKv::open(dir, FjallOptions::default())?;
+            let spare_bytes = || SPARE.load(Ordering::SeqCst);
+            Ok(Arc::new(Hooked { kv, before_write: || Ok(()), before_install: || (), spare_bytes }))
+        });
+    })
+    .await;
+    let client = Arc::clone(&cluster.member(1).client);
+    make_bucket(&client).await;
+    for (spare, is_short, uid) in [(u64::MAX, true, 1), (0, false, 2)] {
+        SPARE.store(spare, Ordering::SeqCst);
+        until("all nodes have measured their space", async || {
+            cluster.live().all(|member| member.node.is_short_of_space() == is_short).then_some(())
+        })
+        .await;
+        let proposed = client.propose(GROUP, None, Command::Partition(put("new", uid)), LIMIT).await;
+        assert_eq!(matches!(proposed, Err(MetadataError::NoSpace { .. })), is_short, "{proposed:?}");
+    }
+    assert_eq!(versions(&client).await, 1);
 }
