@@ -282,7 +282,7 @@ impl StateMachine {
     }
 
     /// See [`Kv::spare_bytes`].
-    pub fn spare_bytes(&self) -> u64 {
+    pub fn spare_bytes(&self) -> Option<u64> {
         self.kv.spare_bytes()
     }
 

@@ -74,10 +74,10 @@ pub trait Kv: KvRead {
         0
     }
 
-    /// The free disk space that the store needs to compact removed rows away. Does not block. The default suits an engine
-    /// without files.
-    fn spare_bytes(&self) -> u64 {
-        0
+    /// The free disk space that the store needs to compact removed rows away. `None`: a running compaction uses some
+    /// of it, so the disk's free space is misleading. Does not block. The default suits an engine without files.
+    fn spare_bytes(&self) -> Option<u64> {
+        Some(0)
     }
 
     /// The cause, if the store has failed and that has a remedy.

@@ -367,7 +367,7 @@ impl Kv for FjallKv {
         self.generation().stored_bytes()
     }
 
-    fn spare_bytes(&self) -> u64 {
+    fn spare_bytes(&self) -> Option<u64> {
         self.generation().compaction().spare_bytes()
     }
 

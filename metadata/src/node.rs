@@ -354,7 +354,7 @@ impl MetadataNode {
 
     /// The device of the metadata directory has no room for new objects.
     pub fn is_short_of_space(&self) -> bool {
-        self.shared.room.is_short()
+        self.shared.room.refuses_objects()
     }
 
     /// The groups whose replica has found damage in its tables, and has not been closed for repair.

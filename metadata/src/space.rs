@@ -18,6 +18,7 @@ const LATELY: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(crate) struct FreeSpace {
     short: AtomicBool,
+    refuses_objects: AtomicBool,
     /// When it was short last, by the monotonic clock.
     last_short: Mutex<Option<Duration>>,
     /// When the process last could not open a file.
@@ -25,7 +26,12 @@ pub(crate) struct FreeSpace {
 }
 
 impl FreeSpace {
-    /// Nothing that adds to the tables is taken.
+    /// Nothing that adds to the tables is taken: space is short, or compaction needs the rest.
+    pub(crate) fn refuses_objects(&self) -> bool {
+        self.refuses_objects.load(Ordering::Relaxed)
+    }
+
+    /// The device is almost out of space.
     pub(crate) fn is_short(&self) -> bool {
         self.short.load(Ordering::Relaxed)
     }
@@ -48,12 +54,14 @@ impl FreeSpace {
         *lock(&self.last_out_of_files) = Some(now);
     }
 
-    pub(crate) fn set(&self, short: bool, now: Duration) {
+    pub(crate) fn set(&self, short: bool, lacks_spare: bool, now: Duration) {
         if short {
             *lock(&self.last_short) = Some(now);
         }
-        if self.short.swap(short, Ordering::Relaxed) != short {
-            if short {
+        self.short.store(short, Ordering::Relaxed);
+        let refuses = short || lacks_spare;
+        if self.refuses_objects.swap(refuses, Ordering::Relaxed) != refuses {
+            if refuses {
                 tracing::error!(
                     "the metadata disk is nearly full; refusing new objects until space is freed, deletes \
                      still work"

@@ -49,7 +49,7 @@ pub(super) struct Buffers {
     sealed_bytes: Mutex<VecDeque<u64>>,
     /// Keeps the snapshots of one recalculation from holding back another.
     recalculating: Mutex<()>,
-    /// See [`Buffers::watch_seals`].
+    /// See [`Buffers::watch`].
     watches: Mutex<Vec<SyncSender<()>>>,
 }
 
@@ -145,19 +145,23 @@ impl Buffers {
             let mut sizes = lock(&self.sealed_bytes);
             sizes.push_front(sealed.size());
             sizes.truncate(self.sealed());
-            for watch in lock(&self.watches).iter() {
-                // A full channel wakes its thread too.
-                let _ = watch.try_send(());
-            }
+            self.notify();
         }
         Ok(())
     }
 
-    /// A channel that has a message after a buffer was sealed, until [`Self::close_watches`].
-    pub(super) fn watch_seals(&self) -> Receiver<()> {
+    /// A channel that has a message after a buffer was sealed or the tables have changed, until [`Self::close_watches`].
+    pub(super) fn watch(&self) -> Receiver<()> {
         let (sender, receiver) = sync_channel(1);
         lock(&self.watches).push(sender);
         receiver
+    }
+
+    pub(super) fn notify(&self) {
+        for watch in lock(&self.watches).iter() {
+            // A full channel wakes its thread too.
+            let _ = watch.try_send(());
+        }
     }
 
     pub(super) fn close_watches(&self) {
@@ -187,7 +191,9 @@ impl Buffers {
 
     /// Merges all table files into new ones of `table_bytes` each.
     pub(super) fn compact(&self, table_bytes: u64) -> fjall::Result<()> {
-        Ok(self.keyspace.tree.major_compact(table_bytes, self.obsolete_below())?)
+        self.keyspace.tree.major_compact(table_bytes, self.obsolete_below())?;
+        self.notify();
+        Ok(())
     }
 
     /// The sequence number below which no snapshot reads replaced rows.

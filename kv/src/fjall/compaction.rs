@@ -31,7 +31,7 @@ const MERGED_BUFFERS: u8 = 16;
 pub(super) const TABLE_BYTES: u64 = 16 << 20;
 /// The number of unmerged tables at which writers wait. Earlier releases have the same, and must continue after a rollback.
 const UNMERGED_TABLES_MAX: usize = 20;
-/// More than two merges write. A merge is not measured while this much is free for it.
+/// Exceeds what two merges write. A merge is not measured while the disk can easily spare this.
 const MERGE_BYTES_MAX: u64 = 2 << 30;
 /// A merge leaves this much free for other writes, or as much as it takes if that is less.
 const MARGIN_BYTES: u64 = 64 << 20;
@@ -107,16 +107,17 @@ impl Compaction {
                 1 => Role::Flushes,
                 _ => Role::Merges,
             };
-            let (store, seals) = (Arc::clone(&compaction.store), buffers.watch_seals());
-            let thread = Builder::new().name("kv-tables".into()).spawn(move || store.run(role, &seals));
+            let (store, changes) = (Arc::clone(&compaction.store), buffers.watch());
+            let thread = Builder::new().name("kv-tables".into()).spawn(move || store.run(role, &changes));
             compaction.threads.push(thread.map_err(io_error("start a thread"))?);
         }
         Ok(compaction)
     }
 
     /// See [`Kv::spare_bytes`](crate::Kv::spare_bytes). Removals add at most as much as the tables have, and a merge rewrites both.
-    pub(super) fn spare_bytes(&self) -> u64 {
-        (3 * self.store.table_bytes.load(Ordering::Relaxed)).min(SPARE_BYTES_MAX)
+    pub(super) fn spare_bytes(&self) -> Option<u64> {
+        let bytes = (3 * self.store.table_bytes.load(Ordering::Relaxed)).min(SPARE_BYTES_MAX);
+        (*lock(&self.store.shared.merging_bytes) == 0).then_some(bytes)
     }
 
     /// Whether writers have to wait for a merge. They do not wait for a postponed one, because deletes may free its space.
@@ -138,27 +139,33 @@ impl Drop for Compaction {
 
 /// The work of one thread.
 enum Role {
-    /// Only flushes. A store with several threads has one such.
+    /// Only flushes. A store with several threads has one such thread.
     Flushes,
     /// Also merges, if the disk has room for any merge.
     Merges,
     /// Also measures the next merge on a disk that has less. Each store has one such thread, so two never measure the same merge.
-    /// The field is the last result, with the id of the tables' version: choosing a merge is slow in a large store.
-    Measures(Option<(u64, u64)>),
+    Measures(Option<Measured>),
+}
+
+/// The last result of [`Store::next_step_bytes`], which is slow in a large store.
+struct Measured {
+    /// The id of the engine's list of tables.
+    version: u64,
+    bytes: Option<u64>,
 }
 
 impl Store {
     /// The store's next caller gets `Failed` after an error or a panic.
-    fn run(&self, mut role: Role, seals: &Receiver<()>) {
+    fn run(&self, mut role: Role, changes: &Receiver<()>) {
         let mut step =
             || catch_unwind(AssertUnwindSafe(|| self.step(&mut role))).unwrap_or(Err(KvError::Failed));
         while self.failed.check().is_ok()
             && let Ok(pause) = self.failed.settle(&self.path, step())
-            && seals.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected)
+            && changes.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected)
         {}
     }
 
-    /// Returns the pause before the next step, which a sealed buffer ends.
+    /// Returns the pause before the next step, which [`Buffers::notify`] ends.
     fn step(&self, role: &mut Role) -> Result<Duration, KvError> {
         let (keyspace, path) = (&self.buffers.keyspace, self.path.display());
         self.buffers.flush()?;
@@ -171,44 +178,57 @@ impl Store {
         }
         // A merge reports the error of a disk that cannot be asked.
         let free = RealDisk.usage(&self.path).map_or(u64::MAX, |usage| usage.available_bytes);
-        let mut reserved = Reserved::new(&self.shared, table_bytes.min(MERGE_BYTES_MAX), free);
+        // Half of the space is left for measured merges, which need much less.
+        let mut reserved = Reserved::new(&self.shared, table_bytes.min(MERGE_BYTES_MAX), free / 2);
         if reserved.is_none() {
             let Role::Measures(last) = role else { return Ok(Duration::MAX) };
-            let bytes = self.next_merge_bytes(last);
-            reserved = Reserved::new(&self.shared, bytes, free);
-            if reserved.is_none() {
-                if !self.is_postponed.swap(true, Ordering::Relaxed) {
-                    let merge_mib = bytes.div_ceil(1 << 20);
-                    tracing::warn!(%path, merge_mib, "compaction of a metadata replica waits for free space");
+            if let Some(bytes) = self.next_step_bytes(last) {
+                reserved = Reserved::new(&self.shared, bytes, free);
+                if reserved.is_none() {
+                    if !self.is_postponed.swap(true, Ordering::Relaxed) {
+                        let merge_mib = bytes.div_ceil(1 << 20);
+                        tracing::warn!(%path, merge_mib, "compaction of a metadata replica waits for free space");
+                    }
+                    return Ok(RETRY_PAUSE);
                 }
-                return Ok(RETRY_PAUSE);
             }
         }
         if self.is_postponed.swap(false, Ordering::Relaxed) {
             tracing::info!(%path, "compaction of a metadata replica resumed");
         }
-        let before = keyspace.tree.current_version().id();
-        let strategy = keyspace.config.compaction_strategy.clone();
-        keyspace.tree.compact(strategy, self.buffers.obsolete_below()).map_err(fjall::Error::from)?;
-        self.buffers.release_old_versions()?;
-        drop(reserved);
-        Ok(if keyspace.tree.current_version().id() == before { Duration::MAX } else { Duration::ZERO })
+        if let Some(reserved) = reserved {
+            let before = keyspace.tree.current_version().id();
+            let strategy = keyspace.config.compaction_strategy.clone();
+            keyspace.tree.compact(strategy, self.buffers.obsolete_below()).map_err(fjall::Error::from)?;
+            self.buffers.release_old_versions()?;
+            drop(reserved);
+            // Another step may be due, and another thread may have found its tables busy.
+            if keyspace.tree.current_version().id() != before {
+                self.buffers.notify();
+            }
+        }
+        Ok(Duration::MAX)
     }
 
-    /// The size of the tables that the next step rewrites. If another thread of the store is merging, this may be the size of
-    /// that merge, whose reservation covers both.
-    fn next_merge_bytes(&self, last: &mut Option<(u64, u64)>) -> u64 {
+    /// The size of the tables that the next step rewrites; `None`: no step is due. If another thread of the store is merging, this
+    /// may be the size of that merge, whose reservation covers both.
+    fn next_step_bytes(&self, last: &mut Option<Measured>) -> Option<u64> {
         let keyspace = &self.buffers.keyspace;
         let (version, strategy) = (keyspace.tree.current_version(), &keyspace.config.compaction_strategy);
-        last.take_if(|(id, _)| *id != version.id());
-        let (_, bytes) = last.get_or_insert_with(|| {
+        last.take_if(|last| last.version != version.id());
+        let measure = || {
             #[expect(clippy::default_trait_access, reason = "the engine does not export this type")]
-            let choice = strategy.choose(&version, keyspace.tree.tree_config(), &Default::default());
-            let Choice::Merge(input) = choice else { return (version.id(), 0) };
-            let tables = version.iter_tables().filter(|table| input.table_ids.contains(&table.id()));
-            (version.id(), tables.map(|table| table.metadata.file_size).sum())
-        });
-        *bytes
+            let bytes = match strategy.choose(&version, keyspace.tree.tree_config(), &Default::default()) {
+                Choice::DoNothing => None,
+                Choice::Move(_) | Choice::Drop(_) => Some(0),
+                Choice::Merge(input) => {
+                    let tables = version.iter_tables().filter(|table| input.table_ids.contains(&table.id()));
+                    Some(tables.map(|table| table.metadata.file_size).sum())
+                }
+            };
+            Measured { version: version.id(), bytes }
+        };
+        last.get_or_insert_with(measure).bytes
     }
 }
 

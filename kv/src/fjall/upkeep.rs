@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 /// A step copies this fraction of a value file: 1 MiB of 64.
 const STEPS_PER_FILE: u64 = 64;
-/// The free space that the migration leaves: twice the space at which a node with small tables accepts objects again.
+/// The free space that the migration and most full compactions leave: twice the space at which a node with small tables accepts objects again.
 const AMPLE_BYTES: u64 = 512 << 20;
 /// Emptying a file leaves this much free, for the flush that precedes its deletion.
 const RESERVE_BYTES: u64 = 24 << 20;
@@ -183,8 +183,11 @@ impl Upkeep {
     fn compact(&mut self, store: &Generation, conditions: Conditions) -> Result<bool, KvError> {
         let (inline, keyspace) = (store.inline(), &store.inline().buffers.keyspace);
         let (removed, bytes) = (store.removed_rows.load(Ordering::Relaxed), keyspace.disk_space());
-        let is_due = self.has_obsolete_rows || removed * REMOVED_PART > keyspace.approximate_len() as u64;
-        if is_due
+        let entries = keyspace.approximate_len() as u64;
+        // Each removal takes a row with it, so at most a third remains.
+        let frees_most = removed * 3 > entries;
+        if (self.has_obsolete_rows || removed * REMOVED_PART > entries)
+            && (frees_most || bytes + AMPLE_BYTES <= conditions.free_bytes)
             && (step_bytes(store)..=COMPACTED_BYTES_MAX).contains(&bytes)
             && let Ok(_turn) = store.shared.upkeep_turn.try_lock()
             && let Some(_reserved) = Reserved::new(&store.shared, bytes, conditions.free_bytes)

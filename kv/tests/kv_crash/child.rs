@@ -30,7 +30,7 @@ pub(crate) const OPTIONS: FjallOptions = FjallOptions {
     open_files: 64,
     workers: 1,
 };
-/// Nothing reaches table files, which the engine flushes on its own.
+/// Nothing reaches table files, which are flushed automatically.
 const UNFLUSHED: FjallOptions = FjallOptions {
     cache_bytes: 1 << 20,
     write_buffer_bytes: 1 << 30,

@@ -79,9 +79,9 @@ fn a_merge_that_does_not_fit_waits_while_reads_and_small_writes_continue() {
     (0..12).for_each(|number| flush(&kv, number, 128 << 10).unwrap());
     RealDisk.open(&ballast, OpenMode::Create).unwrap().allocate(free() - (16 << 20)).unwrap();
 
-    assert!(kv.spare_bytes() > 96 << 20);
     (12..150).for_each(|number| flush(&kv, number, 8).unwrap());
     assert!(kv.get(Table::Current, &[31, 0]).unwrap().is_some() && free() > 8 << 20, "{}", free());
+    assert!(kv.spare_bytes() > Some(96 << 20));
     let refused =
         (150..=255).find(|number| flush(&kv, *number, 8).is_err()).expect("the tables have a limit");
     assert_eq!(kv.failure(), Some(Failure::Starved));

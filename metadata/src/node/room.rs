@@ -1,8 +1,8 @@
 //! Free space on the device of the metadata directory.
 //!
 //! A log or table that runs out of space stops, along with its replicas. So a node that is low on space
-//! accepts no new objects into its tables, but still accepts deletes. The space that the largest replica needs for
-//! compaction does not count as free for that, because only compaction frees deleted rows. If other programs use up
+//! accepts no new objects into its tables, but still accepts deletes. It refuses them earlier by the space that its
+//! largest replica needs for compaction, because only compaction frees deleted rows. If other programs use up
 //! the rest, a placeholder file, the ballast, is removed to make room for deletes. Replicas that stopped anyway are
 //! reopened once there is space.
 //!
@@ -129,9 +129,11 @@ async fn look(node: &MetadataNode, seen: &mut u64, ballast_fails: &mut bool) -> 
         tracing::warn!(%error, "cannot create or release `metadata/ballast`, the reserve for a full disk; retrying");
     }
     let room = &node.shared.room;
-    let spare = node.replicas.read().values().map(|replica| replica.state_shared().spare_bytes()).max();
-    let for_objects = available.saturating_sub(spare.unwrap_or(0));
-    room.set(marks.is_short(room.is_short(), for_objects), node.shared.env.clock.monotonic());
+    let spare = (node.replicas.read().values())
+        .try_fold(0, |most, replica| Some(replica.state_shared().spare_bytes()?.max(most)));
+    let refused = room.refuses_objects();
+    let lacks_spare = spare.map_or(refused, |spare| marks.is_short(refused, available.saturating_sub(spare)));
+    room.set(marks.is_short(room.is_short(), available), lacks_spare, node.shared.env.clock.monotonic());
     node.shared.log.get().limit_spares(available);
     *seen = available;
     !marks.is_cramped(available)

@@ -83,7 +83,7 @@ impl Replica {
         if is_too_long || bytes.len() > COMMAND_BYTES_MAX {
             return Ok(Err(Refusal::EntityTooLarge));
         }
-        if self.shared.room.is_short() && read.command.adds() {
+        if self.shared.room.refuses_objects() && read.command.adds() {
             return Err(Refused::NoSpace);
         }
         let _place = self.admission.enter(bytes.len())?;

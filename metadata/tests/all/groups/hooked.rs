@@ -40,8 +40,8 @@ impl Kv for Hooked {
         self.kv.snapshot()
     }
 
-    fn spare_bytes(&self) -> u64 {
-        (self.spare_bytes)()
+    fn spare_bytes(&self) -> Option<u64> {
+        Some((self.spare_bytes)())
     }
 
     fn replace(&self) -> Result<Box<dyn KvReplacement + '_>, KvError> {
