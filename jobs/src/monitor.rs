@@ -56,7 +56,7 @@ impl Job<Context> for Monitor {
     }
 }
 
-/// Whether a drive of the cluster that is in use is full or nearly so.
+/// Whether a drive of the cluster that is in use is full or nearly so, or a metadata disk, which drives may share.
 fn is_short(member: &Member, map: &ClusterMap) -> bool {
     let health = &member.health;
     let in_use =
@@ -64,6 +64,7 @@ fn is_short(member: &Member, map: &ClusterMap) -> bool {
     in_use
         .filter_map(|(id, _)| health.drive(*id))
         .any(|drive| matches!(DriveSeen::of(drive), DriveSeen::NearlyFull | DriveSeen::Full))
+        || health.short().into_iter().any(|node| health.is_up(node))
 }
 
 /// The most slots of one placement group on dead drives, and whether one of them moves.
