@@ -9,6 +9,7 @@ mod drive {
     mod fixture;
     mod index;
     mod log_damage;
+    mod long_pieces;
     mod long_reads;
     mod model;
     mod open_files;
