@@ -156,6 +156,10 @@ impl Machine {
         self.state().drives.clone()
     }
 
+    pub fn data_disk(&self) -> SimDisk {
+        self.state().data.clone()
+    }
+
     /// One more, empty device. Gives where it is mounted.
     pub fn add_device(&self) -> PathBuf {
         let number = self.state().drives.len();

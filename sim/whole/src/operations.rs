@@ -94,6 +94,7 @@ fn steps(world: &mut World, plan: &Plan, report: &mut Report) -> Result<(), Fail
             Step::CheckBalance => world.check_balance().map(|()| true)?,
             Step::CheckFreeSpace => world.check_free_space().map(|()| true)?,
             Step::FillAndEmpty => world.fill_and_empty().map(|()| true)?,
+            Step::EmptyBesideFullMetadata => world.empty_beside_full_metadata().map(|()| true)?,
             Step::AddGroups => world.add_groups()?,
             Step::GroupsOpen => world.until_groups_open().map(|()| true)?,
             Step::LoseNewVoter => world.lose_new_voter()?,

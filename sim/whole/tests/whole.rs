@@ -40,7 +40,7 @@ fn status_stays_true_through_the_second_step() {
     };
     std::thread::scope(|scope| {
         scope.spawn(|| check(&["two-restores", "added-drive-after-lost-data-dir", "emptied"]));
-        check(&["remove-one-of-three", "cancelled-drain", "wiped"]);
+        check(&["remove-one-of-three", "cancelled-drain", "wiped", "metadata-disk-full"]);
     });
 }
 

@@ -62,6 +62,8 @@ pub(super) enum Step {
     CheckFreeSpace,
     /// Fills the store, and deletes all objects in two steps. Their shards must go before the read grace ends.
     FillAndEmpty,
+    /// Deletes all objects while another program has nearly filled the machine's metadata disk. They must go early too.
+    EmptyBesideFullMetadata,
     /// Asks for two more metadata groups.
     AddGroups,
     /// Waits until they are open.
@@ -129,7 +131,7 @@ const LONG_GRACE: Duration = Duration::from_secs(3600);
 pub(super) const SHORT_GRACE: Duration = Duration::from_secs(5);
 
 /// Sequences that once caused a wrong `status`, a failed restore or a lack of space.
-pub const CASES: [&str; 14] = [
+pub const CASES: [&str; 15] = [
     "replace-drive",
     "wrong-clock",
     "outage-after-growth",
@@ -144,6 +146,7 @@ pub const CASES: [&str; 14] = [
     "restore-after-replacements",
     "restore-before-join",
     "emptied",
+    "metadata-disk-full",
 ];
 
 /// Sequences in labelled racks that change what `bootstrap` chose.
@@ -295,6 +298,7 @@ impl Plan {
             }
             "restore-before-join" => (THREE, vec![Backup, Join, Rest, Restore(0)]),
             "emptied" => (SHAPES[0], vec![Step::FillAndEmpty]),
+            "metadata-disk-full" => (SHAPES[0], vec![Fill(20, 500_000), Step::EmptyBesideFullMetadata]),
             "racks" => (SEVEN, vec![Rest, Level(Rack), VotersSpread, Rest, Relabel(1)]),
             "rack-outage" => (TIGHT, vec![Level(Rack), Rest, Focus(1), RackOutage(40)]),
             "slow-drive-in-rack" => (TIGHT, vec![Level(Rack), Rest, SlowDrive]),
@@ -327,7 +331,7 @@ impl Plan {
             _ => return None,
         };
         let grace = match name {
-            "cancelled-drain" | "emptied" => LONG_GRACE,
+            "cancelled-drain" | "emptied" | "metadata-disk-full" => LONG_GRACE,
             // The old copies become due after the shards have moved back.
             "cancelled-drain-collected" => Duration::from_secs(40),
             _ => SHORT_GRACE,

@@ -4,14 +4,21 @@ use super::{
     objects::{LIMIT, put},
     world::{Failed, World},
 };
+use crate::machine::DATA;
 use ashlar_admin::status::free_space;
 use ashlar_catalog::{Ask, ask};
 use ashlar_datapath::EARLY_GRACE;
+use ashlar_runtime::{Disk, OpenMode};
 use futures_util::future::join_all;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 const WRITES_AT_ONCE: usize = 10;
 const FILLER_LEN: usize = 500_000;
+/// Too little for new objects, and enough for deletes.
+const METADATA_LEFT_BYTES: u64 = 48 << 20;
 /// The plan tolerates what chance explains: a fifth, with the few hundred shards that a drive has here.
 const FULLEST_PERCENT_MAX: usize = 125;
 /// Long enough to re-encode all objects of a case.
@@ -46,6 +53,22 @@ impl World {
             self.delete(half.to_vec())?;
             self.wait(3 * EARLY_GRACE.as_secs())?;
         }
+        self.check_no_garbage()
+    }
+
+    pub(super) fn empty_beside_full_metadata(&mut self) -> Result<(), Failed> {
+        let (disk, path) =
+            (self.cluster.machines[self.focus].data_disk(), Path::new(DATA).join("other-program"));
+        let failed = |error| Failed(format!("cannot use {}: {error}", path.display()));
+        let len = disk.usage(Path::new(DATA)).map_err(failed)?.available_bytes - METADATA_LEFT_BYTES;
+        disk.open(&path, OpenMode::Create).and_then(|file| file.allocate(len)).map_err(failed)?;
+        self.delete(Vec::from_iter(self.objects.expected()))?;
+        self.wait(3 * EARLY_GRACE.as_secs())?;
+        self.check_no_garbage()?;
+        disk.unlink(&path).map_err(failed)
+    }
+
+    fn check_no_garbage(&mut self) -> Result<(), Failed> {
         let (machine, group) = (self.any()?, self.bucket()?.group);
         let rows = self.on(machine, move |running| async move {
             running.metadata.ask(group, ask::Work, LIMIT).await.map(|work| work.garbage_rows)
