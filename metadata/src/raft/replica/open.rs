@@ -28,7 +28,10 @@ use openraft::{
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, atomic::AtomicBool},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 impl Replica {
@@ -87,6 +90,10 @@ impl Replica {
             .map_err(|error| match state.failure() {
                 Some(Failure::Damaged | Failure::DamagedValue) => {
                     ReplicaError::TablesDamaged(error.to_string())
+                }
+                // Openraft keeps only the text of the cause, and the node reopens a replica by its kind.
+                failure if failure == Some(Failure::Starved) || starved.load(Ordering::Relaxed) => {
+                    ReplicaError::Io(io::Error::new(io::ErrorKind::StorageFull, error.to_string()))
                 }
                 Some(Failure::Starved) | None => ReplicaError::Raft(error.to_string()),
             })?;

@@ -5,13 +5,14 @@ use crate::groups::hooked::Hooked;
 use ashlar_catalog::{MetadataApi, MetadataError, command::Command};
 use ashlar_kv::{FjallKv, FjallOptions, KvError};
 use ashlar_metadata::{MetadataConfig, node::Condition};
+use ashlar_types::NodeId;
 use std::{
     collections::BTreeSet,
     io,
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicI32, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering},
     },
 };
 
@@ -88,4 +89,35 @@ async fn new_objects_do_not_take_the_space_that_compaction_needs() {
         assert_eq!(matches!(proposed, Err(MetadataError::NoSpace { .. })), is_short, "{proposed:?}");
     }
     assert_eq!(versions(&client).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replica_that_found_no_space_to_replay_its_log_at_the_start_is_opened_again() {
+    static IS_FULL: AtomicBool = AtomicBool::new(false);
+    let mut cluster = Cluster::of_three(|config| {
+        config.open_kv = Arc::new(|dir: &Path| {
+            let kv = FjallKv::open(dir, FjallOptions::default())?;
+            let before_write: fn() -> _ = if dir.ends_with("group-1/kv") && IS_FULL.load(Ordering::SeqCst) {
+                || Err(KvError::Io { step: "write", source: io::Error::from_raw_os_error(ENOSPC) })
+            } else {
+                || Ok(())
+            };
+            Ok(Arc::new(Hooked { kv, before_write, before_install: || (), spare_bytes: || 0 }))
+        });
+    })
+    .await;
+    let client = Arc::clone(&cluster.member(1).client);
+    make_bucket(&client).await;
+    partition(&client, put("before", 1)).await.unwrap();
+    cluster.settle(GROUP).await;
+    cluster.stop(NodeId(3)).await;
+    // Without its tables, it replays the whole log.
+    std::fs::remove_dir_all(cluster.dirs[2].path().join("group-1/kv")).unwrap();
+
+    IS_FULL.store(true, Ordering::SeqCst);
+    cluster.restart(NodeId(3)).await;
+    assert!(cluster.member(3).node.tables(GROUP).is_none(), "the replay has not failed");
+    IS_FULL.store(false, Ordering::SeqCst);
+    until("the replica is open", async || cluster.member(3).node.tables(GROUP)).await;
+    cluster.settle(GROUP).await;
 }
