@@ -2,6 +2,7 @@
 
 import itertools
 import math
+import shutil
 import statistics
 import subprocess
 import sys
@@ -20,6 +21,8 @@ WORKLOAD = "4 KiB PUT, 64, sustained"
 SECONDS = 600
 RETURNED_GOAL = 0.9
 POLL_SECONDS = 5
+# Three replicas and the archive take about five.
+DISK_BYTES_PER_BYTE = 6
 
 
 @dataclass
@@ -91,11 +94,13 @@ def write(target: Target, bucket: str, seconds: int) -> Sustained:
     store = target.store
     print(f"{WORKLOAD}: writing to {store.name} for {seconds} s", file=sys.stderr)
     options = f"--mix put --size 4KiB --clients 64 --warm-up 2s --time {seconds}s --bucket {bucket} --keep"
+    if target.racer:
+        options += f" --write-limit {shutil.disk_usage(target.racer.folder).free // DISK_BYTES_PER_BYTE}"
     report = bench(target.program, store, options)
     result = result_of(store, WORKLOAD, report, seconds)
     if (limit := report["write_limit_after_seconds"]) is not None:
         seconds = int(limit)
-        print(f"{store.name}: half of the free space was used after {seconds} s, which ended the run", file=sys.stderr)
+        print(f"{store.name}: the write limit was reached after {seconds} s, which ended the run", file=sys.stderr)
     if not result.rate or seconds < 2 or report["is_cut_short"]:
         sys.exit(f"{store.name}: no PUT succeeded, or the run was cut short")
     (puts,) = report["operations"]

@@ -3,10 +3,13 @@
 //! Deleted objects keep their space for a while, so every byte that is written counts, also if the run deletes it again.
 
 use crate::plan::Plan;
+use ashlar_types::limits::INLINE_MAX;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// A run takes at most one part in so many of the free space.
+/// A run takes at most one part in so many of the free space, with the replicas of inline objects.
 const FREE_SHARE: u64 = 2;
+/// An inline object takes this many times the space of another: three replicas and the archive, against 1.5 bytes a byte under 4+2.
+const INLINE_COST: u64 = 3;
 /// Bytes of the objects for readers where the free space is not known.
 const PREPARED_MAX: u64 = 4 << 30;
 /// The warm-up takes at most one part in so many of what the clients may write.
@@ -57,7 +60,8 @@ impl Space {
         buckets: u64,
         rounds: impl Iterator<Item = u64>,
     ) -> Result<Sizing, NoRoom> {
-        let limit = self.write_limit.or(self.free.map(|free| free / FREE_SHARE));
+        let cost = if plan.longest() <= INLINE_MAX { INLINE_COST } else { 1 };
+        let limit = self.write_limit.or(self.free.map(|free| free / cost / FREE_SHARE));
         let allowed = match limit {
             _ if self.objects_are_fixed => self.write_limit.or(self.free).unwrap_or(u64::MAX),
             Some(limit) if plan.writes() => limit / 2,
@@ -80,7 +84,7 @@ impl Space {
             }
         }
         let left = match (self.write_limit, self.free) {
-            (None, Some(free)) if self.objects_are_fixed => Some((free - objects_bytes) / FREE_SHARE),
+            (None, Some(free)) if self.objects_are_fixed => Some((free - objects_bytes) / cost / FREE_SHARE),
             _ => limit.map(|limit| limit - objects_bytes),
         };
         let load = match left {
@@ -168,6 +172,18 @@ mod tests {
             assert_eq!(size(mix, free(1)), Err(NoRoom { needed: LEN, allowed: LEN / 2 }));
         }
         assert_eq!(size("get,put", Space::default()), Ok((16, LoadBytes::Unlimited)));
+    }
+
+    #[test]
+    fn inline_objects_count_with_their_replicas() {
+        let puts = Weighted::one(Operation::parse("put").unwrap());
+        for (len, write_limit, allowed) in
+            [(INLINE_MAX, None, 10 * LEN), (INLINE_MAX + 1, None, 30 * LEN), (INLINE_MAX, Some(LEN), LEN)]
+        {
+            let plan = Plan { mix: puts.clone(), sizes: Weighted::one(len), ..report(1000, 1).plan };
+            let sizing = Space { write_limit, ..free(60) }.size(&plan, 1, std::iter::empty()).unwrap();
+            assert_eq!(sizing.load, LoadBytes::AtMost(allowed));
+        }
     }
 
     #[test]

@@ -125,7 +125,7 @@ struct Load {
     /// allows.
     #[arg(long, value_name = "N", requires = "mix")]
     objects: Option<u64>,
-    /// End each load early after writing this much. Default: half of the free space, if the store reports it.
+    /// End each load early after writing this much. Default: half of the free space (a sixth for small objects), if the store reports it.
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     write_limit: Option<u64>,
     /// Use this part size for multipart uploads. Default: 16 MiB.
