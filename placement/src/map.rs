@@ -265,6 +265,15 @@ impl ClusterMap {
         self.nodes.iter().filter(|(_, node)| node.state != NodeState::Out).map(|(id, node)| (*id, node))
     }
 
+    /// The number of nodes in service that have the host of this node's address, at least 1. They may share its devices.
+    pub fn nodes_on_host(&self, node: NodeId) -> u64 {
+        fn host(node: &Node) -> Option<&str> {
+            node.rpc.rsplit_once(':').map(|(host, _)| host)
+        }
+        let here = self.nodes.get(&node).and_then(host);
+        self.nodes_in_service().filter(|(_, node)| host(node) == here).count().max(1) as u64
+    }
+
     /// Whether the drive was removed, by itself or with its node, or is not in the map at all.
     pub fn is_removed(&self, drive: DriveId) -> bool {
         self.drives.get(&drive).is_none_or(|known| known.state == DriveState::Out)

@@ -33,9 +33,7 @@ pub fn estimate(running: &Running, map: &ClusterMap) -> Option<u64> {
 /// The bytes that these local drives can actually take. Drives share a device, and so may the nodes of one
 /// machine.
 fn own_free(running: &Running, map: &ClusterMap, drives: impl Iterator<Item = DriveId>) -> u128 {
-    let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.to_owned());
-    let here = map.nodes.get(&running.identity.node).and_then(|node| host(&node.rpc));
-    let sharing = map.nodes.values().filter(|node| host(&node.rpc) == here).count().max(1) as u64;
+    let sharing = map.nodes_on_host(running.identity.node);
     let disk = &*running.env.disk;
     let measure = |id| {
         let usage = disk.usage(&running.drive_path(id)?).ok()?;

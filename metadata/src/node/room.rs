@@ -37,12 +37,19 @@ const INTERVAL: Duration = Duration::from_secs(1);
 struct Marks {
     keep: u64,
     ballast: u64,
+    total: u64,
 }
 
 impl Marks {
     fn of(total: u64) -> Self {
         let ballast = (total / BALLAST_PART).clamp(BALLAST_MIN, BALLAST_MAX).min(total / SMALL);
-        Self { keep: 2 * ballast, ballast }
+        Self { keep: 2 * ballast, ballast, total }
+    }
+
+    /// The space for the compaction of so many nodes of one host, which merge at the same moments and cannot see each other's
+    /// merges. They may have devices of their own, so the others never raise it above half of this one.
+    fn spare(self, own: u64, nodes: u64) -> u64 {
+        own.saturating_mul(nodes).min(self.total / 2).max(own)
     }
 
     fn is_short(self, was: bool, available: u64) -> bool {
@@ -130,8 +137,9 @@ async fn look(node: &MetadataNode, seen: &mut u64, ballast_fails: &mut bool) -> 
     }
     let room = &node.shared.room;
     let spare = (node.replicas.read().values())
-        .try_fold(0, |most, replica| Some(replica.state_shared().spare_bytes()?.max(most)));
-    let refused = room.refuses_objects();
+        .try_fold(0_u64, |most, replica| Some(replica.state_shared().spare_bytes()?.max(most)));
+    let sharing = node.node().map_or(1, |id| node.map.borrow().nodes_on_host(id));
+    let (spare, refused) = (spare.map(|spare| marks.spare(spare, sharing)), room.refuses_objects());
     let lacks_spare = spare.map_or(refused, |spare| marks.is_short(refused, available.saturating_sub(spare)));
     room.set(marks.is_short(room.is_short(), available), lacks_spare, node.shared.env.clock.monotonic());
     node.shared.log.get().limit_spares(available);
@@ -155,9 +163,15 @@ mod tests {
     }
 
     #[test]
+    fn each_node_of_a_host_gets_space_for_compaction_up_to_half_of_the_device() {
+        let spare = |total_gib: u64, nodes| Marks::of(total_gib << 30).spare(1 << 30, nodes) >> 30;
+        assert_eq!([spare(100, 1), spare(100, 3), spare(10, 8), spare(1, 3)], [1, 3, 5, 1]);
+    }
+
+    #[test]
     fn the_ballast_comes_with_room_and_goes_without() {
         let dir = tempfile::tempdir().unwrap();
-        let marks = Marks { keep: 64 << 10, ballast: 32 << 10 };
+        let marks = Marks { keep: 64 << 10, ballast: 32 << 10, total: 1 << 30 };
         let bytes = || std::fs::metadata(dir.path().join(BALLAST)).map_or(0, |file| file.len());
         trim(&RealDisk, dir.path(), marks, [marks.keep; 2]).unwrap();
         assert_eq!(bytes(), 0, "not on a device that has just enough");
