@@ -116,7 +116,7 @@ impl Member {
         let Ok(metadata) = disk.usage(&self.data_dir) else { return };
         for (id, store) in self.drives.iter() {
             if let Some(Ok(usage)) = self.drive_path(id).map(|path| disk.usage(&path)) {
-                store.set_left(capacity::left(usage, metadata));
+                store.set_left(capacity::left(usage, metadata, self.metadata_node.spare_bytes()));
                 free.push((usage.device, store.usage().free));
             }
         }

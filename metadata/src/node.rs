@@ -61,7 +61,7 @@ use std::{
     collections::BTreeMap,
     io,
     path::PathBuf,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 use tokio::sync::watch;
@@ -355,6 +355,11 @@ impl MetadataNode {
     /// The device of the metadata directory has no room for new objects.
     pub fn is_short_of_space(&self) -> bool {
         self.shared.room.refuses_objects()
+    }
+
+    /// The free space that compaction needs on that device.
+    pub fn spare_bytes(&self) -> u64 {
+        self.shared.room.spare_bytes.load(Ordering::Relaxed)
     }
 
     /// The groups whose replica has found damage in its tables, and has not been closed for repair.

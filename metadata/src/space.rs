@@ -7,7 +7,7 @@ use ashlar_runtime::{
 use std::{
     error::Error,
     io,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
     time::Duration,
 };
 
@@ -19,6 +19,8 @@ const LATELY: Duration = Duration::from_secs(60);
 pub(crate) struct FreeSpace {
     short: AtomicBool,
     refuses_objects: AtomicBool,
+    /// The free space that compaction needs, when it was last known.
+    pub(crate) spare_bytes: AtomicU64,
     /// When it was short last, by the monotonic clock.
     last_short: Mutex<Option<Duration>>,
     /// When the process last could not open a file.

@@ -37,7 +37,8 @@ fn own_free(running: &Running, map: &ClusterMap, drives: impl Iterator<Item = Dr
     let disk = &*running.env.disk;
     let measure = |id| {
         let usage = disk.usage(&running.drive_path(id)?).ok()?;
-        let left = capacity::left(usage, disk.usage(&running.data_dir).ok()?);
+        let left =
+            capacity::left(usage, disk.usage(&running.data_dir).ok()?, running.metadata_node.spare_bytes());
         Some((usage.device, left, running.drives.get(id).ok()?.usage().free))
     };
     let mut devices = BTreeMap::new();

@@ -30,10 +30,12 @@ const METADATA_MIN: u64 = 64 << 20;
 const METADATA_MAX: u64 = 2 << 30;
 
 /// Bytes actually free for new shards on the drive's device. Other programs may have used part of its
-/// capacity.
-pub fn left(drive: DiskUsage, metadata: DiskUsage) -> u64 {
+/// capacity. `spare_bytes`: the space that the metadata needs for compaction.
+pub fn left(drive: DiskUsage, metadata: DiskUsage, spare_bytes: u64) -> u64 {
     let kept = if drive.device == metadata.device {
-        (drive.total_bytes / METADATA_PART).clamp(METADATA_MIN, METADATA_MAX)
+        (drive.total_bytes / METADATA_PART)
+            .clamp(METADATA_MIN, METADATA_MAX)
+            .max(spare_bytes.saturating_add(METADATA_MIN))
     } else {
         0
     };
@@ -66,4 +68,16 @@ pub(crate) fn shares_device(
     let others = drives.iter().map(PathBuf::as_path).chain([data_dir, Path::new("/")]);
     let mut others = others.filter(|other| *other != path);
     others.find(|other| disk.usage(other).is_ok_and(|other| other.device == device)).map(Path::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_drive_on_the_metadata_device_leaves_the_space_for_compaction() {
+        let device = |device| DiskUsage { device, total_bytes: 50 << 30, available_bytes: 10 << 30 };
+        let kept = |drive, spare_bytes| (10 << 30) - left(device(drive), device(1), spare_bytes);
+        assert_eq!([kept(1, 0), kept(1, 3 << 30), kept(2, 3 << 30)], [1 << 30, (3 << 30) + METADATA_MIN, 0]);
+    }
 }

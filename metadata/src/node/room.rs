@@ -16,7 +16,7 @@ use ashlar_runtime::{Disk, DiskUsage, OpenMode, disk::is_out_of_files};
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -140,6 +140,9 @@ async fn look(node: &MetadataNode, seen: &mut u64, ballast_fails: &mut bool) -> 
         .try_fold(0_u64, |most, replica| Some(replica.state_shared().spare_bytes()?.max(most)));
     let sharing = node.node().map_or(1, |id| node.map.borrow().nodes_on_host(id));
     let (spare, refused) = (spare.map(|spare| marks.spare(spare, sharing)), room.refuses_objects());
+    if let Some(spare) = spare {
+        room.spare_bytes.store(spare, Ordering::Relaxed);
+    }
     let lacks_spare = spare.map_or(refused, |spare| marks.is_short(refused, available.saturating_sub(spare)));
     room.set(marks.is_short(room.is_short(), available), lacks_spare, node.shared.env.clock.monotonic());
     node.shared.log.get().limit_spares(available);

@@ -85,6 +85,7 @@ async fn new_objects_do_not_take_the_space_that_compaction_needs() {
             cluster.live().all(|member| member.node.is_short_of_space() == is_short).then_some(())
         })
         .await;
+        assert_eq!(cluster.member(1).node.spare_bytes(), spare);
         let proposed = client.propose(GROUP, None, Command::Partition(put("new", uid)), LIMIT).await;
         assert_eq!(matches!(proposed, Err(MetadataError::NoSpace { .. })), is_short, "{proposed:?}");
     }
