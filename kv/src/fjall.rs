@@ -14,12 +14,13 @@
 //!
 //! Any error but a damaged value poisons the store, snapshots of it included. `generation` is one database, `buffers` writes to it,
 //! `journal` handles the journals of earlier releases, `removed` makes removed rows visible to scans that count them,
-//! `rows` caches lookups, `compaction` flushes and merges, `memory` is what the stores of a node share.
-//! `inline` keeps small objects in the files of `values`, which `upkeep` maintains on the thread of `worker`.
+//! `fronts` lets the scans of queues skip them, `rows` caches lookups, `compaction` flushes and merges, `memory` is what the stores
+//! of a node share. `inline` keeps small objects in the files of `values`, which `upkeep` maintains on the thread of `worker`.
 
 mod buffers;
 mod compaction;
 mod failure;
+mod fronts;
 mod generation;
 mod inline;
 mod journal;

@@ -9,7 +9,7 @@
 //!  - the value files are flushed before a buffer that points into them is sealed;
 //!  - a snapshot never shows a part of a batch.
 
-use super::{keys, removed::Drops, values::ValueFiles};
+use super::{fronts::Fronts, keys, removed::Drops, values::ValueFiles};
 use crate::{Direction, KeyRange};
 use ashlar_runtime::sync::{
     Mutex,
@@ -39,6 +39,7 @@ pub(super) struct Buffers {
     pub(super) database: Database,
     pub(super) values: ValueFiles,
     pub(super) drops: Drops,
+    pub(super) fronts: Fronts,
     /// A buffer is sealed when it has so many bytes.
     limit_bytes: u64,
     /// Held while a batch is written or a buffer is sealed.
@@ -63,6 +64,7 @@ impl Buffers {
     ) -> Self {
         let (writer, sealed_bytes) = (Mutex::default(), Mutex::default());
         Self {
+            fronts: Fronts::new(database.supervisor.seqno.clone()),
             keyspace,
             database,
             values,
@@ -82,7 +84,7 @@ impl Buffers {
         self.writing.store(engine.seqno.get(), Ordering::SeqCst);
         let sequence = engine.seqno.next();
         let mut buffered = 0;
-        for (key, value) in rows {
+        for (key, value) in rows.inspect(|row| self.fronts.note_write(row)) {
             (_, buffered) = match value {
                 Some(value) => tree.insert(key, value, sequence),
                 None => tree.remove(key, sequence),

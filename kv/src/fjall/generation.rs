@@ -274,7 +274,14 @@ impl Generation {
         if table == Table::Inline {
             return self.settle_read(self.inline().scan(view, range, direction, visit));
         }
-        for row in self.buffers().rows(view, table.number(), range, direction) {
+        let read = |range: &KeyRange| self.buffers().rows(view, table.number(), range, direction);
+        let rows: &mut dyn Iterator<Item = _> =
+            if direction == Direction::Forward && !removed::is_marking(table) {
+                &mut self.buffers().fronts.scan((view.seqno(), table.number()), range, read)
+            } else {
+                &mut read(range)
+            };
+        for row in rows {
             let (key, stored) = self.settle_read(row)?;
             if removed::value(table, &stored).is_some_and(|value| visit(&key[1..], value).is_break()) {
                 break;
