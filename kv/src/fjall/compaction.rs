@@ -14,7 +14,7 @@ use ashlar_runtime::{
         lock,
     },
 };
-use fjall::compaction::Leveled;
+use fjall::{compaction::Leveled, config::PartitioningPolicy};
 use lsm_tree::{AbstractTree, compaction::Choice};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -42,6 +42,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) fn strategy() -> Leveled {
     Leveled::default().with_l0_threshold(MERGED_BUFFERS).with_table_target_size(TABLE_BYTES)
+}
+
+/// The filters and indexes of merged tables are stored in blocks of 4 KiB. Otherwise each lookup that misses the cache
+/// reads hundreds of KiB. A store keeps the policy with which it was created.
+pub(super) fn partitioning() -> PartitioningPolicy {
+    PartitioningPolicy::new([false, true])
 }
 
 /// Dropping it waits for the end of the current steps.
@@ -282,5 +288,26 @@ mod tests {
             finished.send(kept.count()).unwrap();
         });
         assert_eq!(finish.recv_timeout(DEADLINE), Ok(FLUSHES.into()));
+    }
+
+    #[test]
+    fn a_lookup_reads_only_a_part_of_the_filter_and_index_of_a_merged_table() {
+        let dir = tempfile::tempdir().unwrap();
+        let key = |flush: usize, row: u16| [&row.to_be_bytes()[..], &flush.to_be_bytes()].concat();
+        let kv = FjallKv::open(dir.path(), FjallOptions::default()).unwrap();
+        // The last of these waits for a merge.
+        for flush in 0..UNMERGED_TABLES_MAX + 2 {
+            let mut batch = Batch::default();
+            (0..5000).for_each(|row| batch.put(Table::Current, key(flush, row), vec![1; 50]));
+            kv.write(batch).unwrap();
+            kv.persist().unwrap();
+        }
+        drop(kv);
+        let memory = crate::FjallMemory::new(FjallOptions::default());
+        let kv = memory.open(dir.path()).unwrap();
+        let before = memory.cached_bytes();
+        assert!(kv.get(Table::Current, &key(5, 2500)).unwrap().is_some());
+        let read = memory.cached_bytes() - before;
+        assert!((1..40 << 10).contains(&read), "{read} bytes");
     }
 }

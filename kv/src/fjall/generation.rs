@@ -352,6 +352,8 @@ fn open_engine(path: &Path, shared: &Shared) -> fjall::Result<Buffers> {
     let keyspace = database.keyspace(KEYSPACE, || {
         KeyspaceCreateOptions::default()
             .max_memtable_size(memtable_bytes)
+            .filter_block_partitioning_policy(compaction::partitioning())
+            .index_block_partitioning_policy(compaction::partitioning())
             .compaction_strategy(std::sync::Arc::new(compaction::strategy()))
     })?;
     Ok(Buffers::new(keyspace, database, ValueFiles::new(path), drops, memtable_bytes))
