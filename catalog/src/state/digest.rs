@@ -149,7 +149,7 @@ impl Digests {
 }
 
 /// Whether a row is the same on all replicas.
-fn counts(table: Table, key: &[u8]) -> bool {
+pub(super) fn counts(table: Table, key: &[u8]) -> bool {
     table != Table::Meta || (key != tables::POSITION && key != tables::DIGESTS && key != tables::MARK)
 }
 

@@ -5,7 +5,7 @@
 
 use super::{
     StateError, StateMachine,
-    digest::Digests,
+    digest::{Digests, counts},
     record,
     scans::{Place, Scan, Scans, first_place, next_table, place_after},
 };
@@ -13,9 +13,8 @@ use crate::{
     planted::{Plant, planted},
     tables,
 };
-use ashlar_kv::{Batch, Change, Direction, KeyRange, Kv, KvError, KvRead, Table};
+use ashlar_kv::{Batch, Change, Direction, KeyRange, Kv, KvError, KvRead, Table, row_digest};
 use ashlar_runtime::sync::{Arc, Mutex, lock};
-use bytes::Bytes;
 use std::ops::ControlFlow;
 
 /// A comparison of a replica's rows with the digests that are stored for them.
@@ -39,8 +38,8 @@ struct Sum {
     found: Digests,
     /// The first row that is not in the sum; `None`: all are.
     cursor: Option<Place>,
-    /// While a step reads: the changes from the cursor on, each with the value before it.
-    unseen: Option<Vec<(Change, Option<Bytes>)>>,
+    /// While a step reads: the changes from the cursor on, each with the digest of the row before it.
+    unseen: Option<Vec<(Change, Option<[u8; 32]>)>>,
 }
 
 impl Sum {
@@ -52,13 +51,28 @@ impl Sum {
         self.cursor.as_ref().is_none_or(|(table, key)| (change.table, &change.key) < (*table, key))
     }
 
-    fn see(&mut self, change: Change, old: Option<Bytes>) {
+    fn see(&mut self, change: Change, old: Option<[u8; 32]>) {
         if self.covers(&change) {
-            self.found.replace(change.table, &change.key, old.as_ref(), &change.value);
+            old.into_iter().for_each(|old| self.found.subtract_digest(change.table, old));
+            change.value.into_iter().for_each(|new| self.found.add(change.table, &change.key, &new));
         } else if let Some(unseen) = &mut self.unseen {
             unseen.push((change, old));
         }
     }
+}
+
+/// The digest of the row that a change replaces, if that counts. Apply waits for this, so it reads no value file.
+fn old_digest(kv: &dyn Kv, batch: &Batch, change: &Change) -> Result<Option<[u8; 32]>, KvError> {
+    let Change { table, key, .. } = change;
+    if !counts(*table, key) || *table == Table::Inline && batch.new_inline.contains_key(key) {
+        return Ok(None);
+    }
+    if *table == Table::Inline
+        && let Some(digest) = kv.inline_digest(key)?
+    {
+        return Ok(Some(digest));
+    }
+    Ok(kv.get(*table, key)?.map(|old| row_digest(*table, key, &old)))
 }
 
 impl Scan for Mutex<Sum> {
@@ -66,7 +80,7 @@ impl Scan for Mutex<Sum> {
         let mut sum = lock(self);
         for change in &batch.changes {
             if sum.unseen.is_some() || sum.covers(change) {
-                sum.see(change.clone(), kv.get(change.table, &change.key)?);
+                sum.see(change.clone(), old_digest(kv, batch, change)?);
             }
         }
         Ok(())

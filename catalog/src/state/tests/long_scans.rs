@@ -22,8 +22,12 @@ fn rows(most: usize) -> impl Strategy<Value = Vec<Row>> {
     vec(((prop::sample::select(&TABLES[..]), 0u8..40), prop::option::weighted(0.7, any::<u8>())), 0..most)
 }
 
-/// Writes rows with their digests, as apply does. A piece holds about a dozen.
 fn write(state: &StateMachine, rows: impl IntoIterator<Item = Row>) {
+    state.write(batch(state, rows)).unwrap();
+}
+
+/// Rows with their digests, as apply writes them. A piece holds about a dozen.
+fn batch(state: &StateMachine, rows: impl IntoIterator<Item = Row>) -> Batch {
     let (mut batch, mut digests) = (Batch::default(), digest::stored(&*state.kv).unwrap());
     for ((table, key), fill) in rows.into_iter().collect::<BTreeMap<_, _>>() {
         let value = fill.map(|fill| Bytes::from(vec![fill; usize::from(fill) * 160]));
@@ -34,7 +38,7 @@ fn write(state: &StateMachine, rows: impl IntoIterator<Item = Row>) {
         }
     }
     batch.put(Table::Meta, tables::DIGESTS, encode_row(&digests));
-    state.write(batch).unwrap();
+    batch
 }
 
 fn fill(state: &StateMachine, value: u8) {
@@ -115,15 +119,35 @@ fn writes_beside_a_snapshot_and_a_scrub_are_not_kept_in_memory() {
     assert!(read(snapshot, || ()).unwrap() == expected);
 }
 
-#[test]
-fn a_damaged_value_is_removed_beside_a_snapshot() {
-    let dir = tempfile::tempdir().unwrap();
+/// With 40 small objects in the value file `1/values/0`.
+fn with_value_file(dir: &tempfile::TempDir) -> StateMachine {
     let kv = FjallMemory::new(FjallOptions::default()).open(dir.path()).unwrap();
     let mut separated = kv.replace().unwrap();
     separated.separate_values().unwrap();
     separated.commit().unwrap();
     let state = StateMachine::open(GROUP, Arc::new(kv)).unwrap();
     fill(&state, 9);
+    state
+}
+
+#[test]
+fn a_scrub_does_not_read_again_the_values_that_are_deleted_behind_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = with_value_file(&dir);
+    write(&state, (0..40).map(|key| ((Table::Left, key), Some(1))));
+    let mut rescan = state.rescan();
+    assert_eq!(rescan.step(70).unwrap(), RescanStep::More);
+    let deletes = batch(&state, (0..40).map(|key| ((Table::Inline, key), None)));
+    let file = ashlar_runtime::RealDisk.open(&dir.path().join("1/values/0"), OpenMode::ReadWrite).unwrap();
+    file.write_all_at(&[0; 1000], 0).unwrap();
+    state.write(deletes).unwrap();
+    assert_eq!(rescan.step(20).unwrap(), RescanStep::Sound, "a failed read would have restarted it");
+}
+
+#[test]
+fn a_damaged_value_is_removed_beside_a_snapshot() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = with_value_file(&dir);
     ashlar_runtime::RealDisk.unlink(&dir.path().join("1/values/0")).unwrap();
     let (snapshot, mut batch) = (state.snapshot().unwrap(), Batch::default());
     (0..40).for_each(|key| batch.remove(Table::Inline, vec![key]));
