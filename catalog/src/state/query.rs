@@ -354,13 +354,13 @@ impl<'a> Reader<'a> {
         row_of: impl Fn(&[u8], R) -> Option<T>,
     ) -> Result<Vec<T>, StateError> {
         let (limit, mut rows) = (rows_max(limit), Vec::new());
-        for_each(self.kv, table, range, |key, value| {
-            if rows.len() == limit {
-                return Ok(ControlFlow::Break(()));
-            }
-            rows.push(row_of(key, decode(table, value)?).ok_or(StateError::Key { table })?);
-            Ok(ControlFlow::Continue(()))
-        })?;
+        if limit > 0 {
+            for_each(self.kv, table, range, |key, value| {
+                rows.push(row_of(key, decode(table, value)?).ok_or(StateError::Key { table })?);
+                // Many removed rows may precede the next one.
+                Ok(if rows.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+            })?;
+        }
         Ok(rows)
     }
 }

@@ -1,10 +1,11 @@
-//! Deleting the versions of one key costs as much as there are versions, in any order.
+//! Removing rows costs as much as there are rows: the versions of one key in any order, and the outcomes of old requests.
 
-use super::fixture::{BUCKET, GROUP, Group, inline, key};
+use super::fixture::{BUCKET, CountingKv, GROUP, Group, dump, inline, key};
 use crate::{
     command::{AgeStep, Command, Done, Entry, PartitionCommand},
     query::{Answer, Counters, Query},
-    state::StateMachine,
+    state::{FLOOR_DISTANCE, StateMachine, query::Reader},
+    tables::record::VersionRecord,
 };
 use ashlar_kv::{
     Batch, Direction, FjallKv, FjallOptions, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit,
@@ -13,7 +14,9 @@ use ashlar_runtime::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
 };
-use ashlar_types::{Timestamp, VersionId, Versioning, WriteCondition, service::DeleteKey};
+use ashlar_types::{
+    RequestId, SessionId, Timestamp, VersionId, Versioning, WriteCondition, WriteEpoch, service::DeleteKey,
+};
 use bytes::Bytes;
 
 /// The real engine, with a count of the rows that scans step over, removed ones included.
@@ -23,6 +26,11 @@ struct Counted {
 }
 
 impl Counted {
+    fn open(dir: &tempfile::TempDir) -> Arc<Self> {
+        let kv = FjallKv::open(dir.path(), FjallOptions::default()).unwrap();
+        Arc::new(Self { kv, steps: AtomicU64::new(0) })
+    }
+
     fn step(&self) {
         self.steps.fetch_add(1, Ordering::Relaxed);
     }
@@ -93,8 +101,7 @@ enum Order {
 /// Steps of the engine to delete so many versions and a delete marker, in commands of `at_once`.
 fn cost(versions: usize, order: Order, at_once: usize) -> u64 {
     let dir = tempfile::tempdir().unwrap();
-    let kv = FjallKv::open(dir.path(), FjallOptions::default()).unwrap();
-    let kv = Arc::new(Counted { kv, steps: AtomicU64::new(0) });
+    let kv = Counted::open(&dir);
     let state = StateMachine::open(GROUP, kv.clone()).unwrap();
     let mut fixture = Group::new(Versioning::Enabled);
     fixture.raise();
@@ -144,5 +151,40 @@ fn ten_times_the_versions_cost_at_most_fifteen_times_as_much() {
             let (few, many) = (cost(300, order, at_once), cost(3_000, order, at_once));
             assert!(many <= 15 * few, "{order:?}, {at_once} at once: {few} steps, then {many}");
         }
+    }
+}
+
+#[test]
+fn a_batch_of_entries_reads_each_expired_outcome_a_few_times() {
+    const REQUESTS: u64 = 2_000;
+    let dir = tempfile::tempdir().unwrap();
+    let kv = Counted::open(&dir);
+    let state = StateMachine::open(GROUP, kv.clone()).unwrap();
+    let entry = |request, command| Entry { request, stamp: Timestamp(2_000), command };
+    let request = |sequence| RequestId { write_epoch: WriteEpoch(0), session: SessionId(1), sequence };
+    let requests = (0..REQUESTS).map(|number| entry(Some(request(number)), Command::Nothing));
+    let day =
+        (0..=FLOOR_DISTANCE).map(|from| entry(None, Command::AdvanceWriteEpoch { from: WriteEpoch(from) }));
+    state.apply(&requests.chain(day).collect::<Vec<_>>(), b"").unwrap();
+    let rows = || dump(&kv.kv).keys().filter(|(table, _)| *table == Table::Requests).count();
+    let expired = rows() as u64;
+    assert_eq!(expired, REQUESTS / 2);
+    kv.steps.store(0, Ordering::Relaxed);
+    state.apply(&vec![entry(None, Command::Nothing); 256], b"").unwrap();
+    let steps = kv.steps.load(Ordering::Relaxed);
+    assert_eq!(rows(), 0);
+    assert!(steps <= 4 * expired, "{steps} steps for {expired} rows");
+}
+
+#[test]
+fn a_full_page_does_not_search_for_the_next_row() {
+    let mut group = Group::new(Versioning::Unversioned);
+    group.put_many(3);
+    for limit in 0..3 {
+        let counting = CountingKv::new(&group.kv);
+        let keep = |_: &[u8], row: VersionRecord| Some(row);
+        let page =
+            Reader::new(GROUP, &counting).collect(Table::Current, &KeyRange::all(), limit, keep).unwrap();
+        assert_eq!([page.len(), counting.rows()], [limit as usize; 2]);
     }
 }
