@@ -57,8 +57,6 @@ pub(super) struct Apply<'a> {
     /// The request that caused the present entry.
     pub(super) cause: Option<std::sync::Arc<Cause>>,
     recent: &'a mut Recent,
-    /// The last outcome that this batch has removed. The tables below still have it, and those before it.
-    last_pruned: Vec<u8>,
 }
 
 /// Why a command ends without being done.
@@ -90,22 +88,8 @@ pub(super) type Applied<T = Done> = Result<T, Halt>;
 impl<'a> Apply<'a> {
     pub(super) fn new(id: GroupId, tables: Overlay<'a>, cached: &Cached, recent: &'a mut Recent) -> Self {
         let Cached { group, work, map: _, digests, mark, archive, changes } = cached.clone();
-        let (map, garbage, cause, last_pruned) = Default::default();
-        Self {
-            id,
-            tables,
-            group,
-            work,
-            map,
-            archive,
-            changes,
-            digests,
-            mark,
-            garbage,
-            cause,
-            recent,
-            last_pruned,
-        }
+        let (map, garbage, cause) = Default::default();
+        Self { id, tables, group, work, map, archive, changes, digests, mark, garbage, cause, recent }
     }
 
     /// The changes, as one batch, with the position they lead to; and what is cached of them.
@@ -409,7 +393,7 @@ impl<'a> Apply<'a> {
         }
         let floor = self.group.floor();
         if self.group.requests_pruned < floor {
-            let from = self.group.requests_pruned.0.to_be_bytes().to_vec().max(self.last_pruned.clone());
+            let from = self.group.requests_pruned.0.to_be_bytes().to_vec();
             let range = KeyRange { from, to: Some(floor.0.to_be_bytes().to_vec()) };
             let rows = self.keys(Table::Requests, &range, limit)?;
             self.group.requests_pruned = match rows.last() {
@@ -419,7 +403,6 @@ impl<'a> Apply<'a> {
                 _ => floor,
             };
             for row in rows {
-                self.last_pruned.clone_from(&row);
                 self.tables.remove(Table::Requests, row);
             }
         }
