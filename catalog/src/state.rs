@@ -5,7 +5,7 @@
 //! batched.
 //!
 //! One file per step: `apply` dispatches and stores outcomes (`recent` identifies most new requests without a
-//! lookup); `put`, `delete`, `upload`, `complete`, `bucket`, `quota`, `fence`, `repair`, `crowding`,
+//! lookup, `expired` finds old outcomes); `put`, `delete`, `upload`, `complete`, `bucket`, `quota`, `fence`, `repair`, `crowding`,
 //! `garbage`, `hold`, `work` and `change` modify partitions; `recover` restarts a group from one replica;
 //! `system`, `join`, `directory` and `identities` modify group 0; `query` and `listing` read; `digest`,
 //! `rescan`, `snapshot` and `install` compare and replace replicas.
@@ -35,6 +35,7 @@ mod crowding;
 mod delete;
 mod digest;
 mod directory;
+mod expired;
 mod fence;
 mod gaps;
 mod garbage;

@@ -393,17 +393,15 @@ impl<'a> Apply<'a> {
         }
         let floor = self.group.floor();
         if self.group.requests_pruned < floor {
-            let from = self.group.requests_pruned.0.to_be_bytes().to_vec();
-            let range = KeyRange { from, to: Some(floor.0.to_be_bytes().to_vec()) };
-            let rows = self.keys(Table::Requests, &range, limit)?;
+            let rows = self.recent.expired.take(&self.tables, self.group.requests_pruned..floor, limit)?;
             self.group.requests_pruned = match rows.last() {
-                Some(last) if rows.len() == limit => {
+                Some((last, _)) if rows.len() == limit => {
                     tables::parse_request_epoch(last).ok_or(StateError::Key { table: Table::Requests })?
                 }
                 _ => floor,
             };
-            for row in rows {
-                self.tables.remove(Table::Requests, row);
+            for (row, outcome) in rows {
+                self.tables.remove_known(Table::Requests, row, outcome);
             }
         }
         if self.group.completed_pruned < floor {

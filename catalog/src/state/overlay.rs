@@ -56,6 +56,13 @@ impl<'a> Overlay<'a> {
         self.changes.entry(table).or_default().insert(key.into(), None);
     }
 
+    /// Removes a row that was written only by [`Self::put_first`], with this value. That saves the lookup for the digests.
+    pub(super) fn remove_known(&mut self, table: Table, key: Vec<u8>, value: Bytes) {
+        let read = unpoisoned(self.read.get_mut());
+        read.entry(table).or_default().entry(Bytes::copy_from_slice(&key)).or_insert(Some(value));
+        self.remove(table, key);
+    }
+
     /// The digests of the tables as they are now; `below` are those without the changes.
     pub(super) fn digests(&self, below: &Digests) -> Result<Digests, KvError> {
         let mut digests = below.clone();

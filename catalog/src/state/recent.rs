@@ -6,6 +6,7 @@
 //!
 //! Invariant: for a session's epoch, every row of `Requests` at or after `from` is in `applied`.
 
+use super::expired::Expired;
 use crate::tables;
 use ashlar_kv::{Direction, KeyRange, KvError, KvRead, Table};
 use ashlar_types::{RequestId, SessionId, WriteEpoch};
@@ -18,7 +19,11 @@ use std::{
 const NUMBERS_KEPT: usize = 1_024;
 
 #[derive(Debug, Default)]
-pub(super) struct Recent(BTreeMap<SessionId, Session>);
+pub(super) struct Recent {
+    sessions: BTreeMap<SessionId, Session>,
+    /// The other end of `Requests`.
+    pub(super) expired: Expired,
+}
 
 #[derive(Debug)]
 struct Session {
@@ -31,18 +36,19 @@ impl Recent {
     /// `true`: `tables` have no row for the request. `false`: they may have one.
     pub(super) fn is_new(&mut self, request: RequestId, tables: &dyn KvRead) -> Result<bool, KvError> {
         let RequestId { write_epoch, session, sequence } = request;
-        let known = self.0.get(&session).map(|session| session.epoch);
+        let known = self.sessions.get(&session).map(|session| session.epoch);
         if known.is_none_or(|known| known < write_epoch) {
             let from = rows_end(request, tables)?;
-            self.0.insert(session, Session { epoch: write_epoch, from, applied: BTreeSet::new() });
+            self.sessions.insert(session, Session { epoch: write_epoch, from, applied: BTreeSet::new() });
         }
-        let session = self.0.get(&session).filter(|session| session.epoch == write_epoch);
+        let session = self.sessions.get(&session).filter(|session| session.epoch == write_epoch);
         Ok(session.is_some_and(|session| sequence >= session.from && !session.applied.contains(&sequence)))
     }
 
     /// The tables have a row for the request now.
     pub(super) fn applied(&mut self, request: RequestId) {
-        let session = self.0.get_mut(&request.session).filter(|session| session.epoch == request.write_epoch);
+        let session =
+            self.sessions.get_mut(&request.session).filter(|session| session.epoch == request.write_epoch);
         let Some(session) = session else { return };
         if request.sequence >= session.from {
             session.applied.insert(request.sequence);
@@ -56,7 +62,7 @@ impl Recent {
 
     /// Forgets sessions that have asked for nothing since `epoch`.
     pub(super) fn forget_before(&mut self, epoch: WriteEpoch) {
-        self.0.retain(|_, session| session.epoch >= epoch);
+        self.sessions.retain(|_, session| session.epoch >= epoch);
     }
 }
 

@@ -4,8 +4,8 @@ use super::fixture::{BUCKET, CountingKv, GROUP, Group, dump, inline, key};
 use crate::{
     command::{AgeStep, Command, Done, Entry, PartitionCommand},
     query::{Answer, Counters, Query},
-    state::{FLOOR_DISTANCE, StateMachine, query::Reader},
-    tables::record::VersionRecord,
+    state::{FLOOR_DISTANCE, RescanStep, StateMachine, query::Reader},
+    tables::{self, record::VersionRecord},
 };
 use ashlar_kv::{
     Batch, Direction, FjallKv, FjallOptions, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit,
@@ -155,25 +155,36 @@ fn ten_times_the_versions_cost_at_most_fifteen_times_as_much() {
 }
 
 #[test]
-fn a_batch_of_entries_reads_each_expired_outcome_a_few_times() {
-    const REQUESTS: u64 = 2_000;
+fn each_entry_removes_the_four_oldest_expired_outcomes_and_reads_them_once() {
+    const REQUESTS: u64 = 1_501;
     let dir = tempfile::tempdir().unwrap();
     let kv = Counted::open(&dir);
-    let state = StateMachine::open(GROUP, kv.clone()).unwrap();
+    let mut state = StateMachine::open(GROUP, kv.clone()).unwrap();
     let entry = |request, command| Entry { request, stamp: Timestamp(2_000), command };
-    let request = |sequence| RequestId { write_epoch: WriteEpoch(0), session: SessionId(1), sequence };
-    let requests = (0..REQUESTS).map(|number| entry(Some(request(number)), Command::Nothing));
-    let day =
-        (0..=FLOOR_DISTANCE).map(|from| entry(None, Command::AdvanceWriteEpoch { from: WriteEpoch(from) }));
-    state.apply(&requests.chain(day).collect::<Vec<_>>(), b"").unwrap();
-    let rows = || dump(&kv.kv).keys().filter(|(table, _)| *table == Table::Requests).count();
-    let expired = rows() as u64;
-    assert_eq!(expired, REQUESTS / 2);
-    kv.steps.store(0, Ordering::Relaxed);
-    state.apply(&vec![entry(None, Command::Nothing); 256], b"").unwrap();
+    let request =
+        |epoch, sequence| RequestId { write_epoch: WriteEpoch(epoch), session: SessionId(1), sequence };
+    let requests = (0..3).flat_map(|epoch| (0..REQUESTS).map(move |sequence| request(epoch, sequence)));
+    let mut kept: Vec<_> = requests.clone().map(tables::request).collect();
+    let advances = (0..FLOOR_DISTANCE + 2).map(|from| Command::AdvanceWriteEpoch { from: WriteEpoch(from) });
+    let day = requests
+        .map(|id| entry(Some(id), Command::Nothing))
+        .chain(advances.map(|advance| entry(None, advance)));
+    state.apply(&day.collect::<Vec<_>>(), b"").unwrap();
+    // Two epochs have expired, each with the removal of a thousand rows.
+    kept.drain(..2_000);
+    for (entries, restarts) in [(1, false), (7, true), (100, false), (256, false)] {
+        state.apply(&vec![entry(None, Command::Nothing); entries], b"").unwrap();
+        kept.drain(..(4 * entries).min(kept.len() - REQUESTS as usize));
+        let rows = dump(&kv.kv).into_keys().filter(|(table, _)| *table == Table::Requests);
+        assert!(rows.map(|(_, key)| key).eq(kept.iter().cloned()), "{entries}");
+        if restarts {
+            state = StateMachine::open(GROUP, kv.clone()).unwrap();
+            kv.steps.store(0, Ordering::Relaxed);
+        }
+    }
     let steps = kv.steps.load(Ordering::Relaxed);
-    assert_eq!(rows(), 0);
-    assert!(steps <= 4 * expired, "{steps} steps for {expired} rows");
+    assert!(steps <= 1_000, "{steps} steps for the 970 rows after the restart");
+    assert_eq!(state.rescan().step(usize::MAX).unwrap(), RescanStep::Sound);
 }
 
 #[test]
