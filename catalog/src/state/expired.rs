@@ -1,6 +1,6 @@
 //! Reads ahead the outcomes that are due for removal. Each entry removes a few, and a scan for each would cost more than the entry.
 //!
-//! Kept in memory, and exact: no outcome below the floor is added or changed, and only [`Expired::take`] leads to a removal.
+//! Kept in memory, and exact: no outcome is added or changed in the range that was read, and only [`Expired::take`] leads to a removal.
 
 use super::gaps::successor;
 use ashlar_kv::{Direction, KeyRange, KvError, KvRead, Table};

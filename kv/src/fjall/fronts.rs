@@ -123,6 +123,10 @@ impl Fronts {
 
     /// Records that `view` has no row from `from` to `next`, or to the end of the table.
     fn advance(&self, (view, table): (SeqNo, u8), from: &[u8], next: Option<&[u8]>, took: Duration) {
+        // A range may end before its start.
+        if next.is_some_and(|next| next < from) {
+            return;
+        }
         let mut fronts = lock(&self.list);
         let (now, unwritten) = (self.clock.monotonic(), Span { end: End::Table, since: self.sequence.get() });
         let Some(known) = fronts.iter().position(|front| front.table == table && front.from == from) else {
@@ -201,6 +205,8 @@ mod tests {
         (0..2).for_each(|_| {
             buffers.fronts.advance((buffers.snapshot().seqno(), table.number()), from, None, SLOW)
         });
+        let range = KeyRange { from: from.to_vec(), to: None };
+        assert!(buffers.fronts.skip((SeqNo::MAX, table.number()), &range).is_some());
     }
 
     #[test]
@@ -233,6 +239,13 @@ mod tests {
         assert_eq!((count(), skipped_to(&fronts, &[])), (FRONTS_MAX, Some(vec![9])));
         fronts.advance((0, GC), &[255], None, SLOW / 2);
         assert_eq!((count(), skipped_to(&fronts, &[255])), (FRONTS_MAX - 1, None));
+    }
+
+    #[test]
+    fn slow_scans_of_a_range_that_ends_before_its_start_leave_no_front() {
+        let fronts = Fronts::new(SequenceNumberCounter::default());
+        (0..2).for_each(|_| fronts.advance((0, GC), &[5], Some(&[3]), SLOW));
+        assert_eq!(skipped_to(&fronts, &[5]), None);
     }
 
     #[test]
