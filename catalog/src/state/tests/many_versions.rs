@@ -174,7 +174,7 @@ fn each_entry_removes_the_four_oldest_expired_outcomes_and_reads_them_once() {
     kept.drain(..2_000);
     for (entries, restarts) in [(1, false), (7, true), (100, false), (256, false)] {
         state.apply(&vec![entry(None, Command::Nothing); entries], b"").unwrap();
-        kept.drain(..(4 * entries).min(kept.len() - REQUESTS as usize));
+        kept.drain(..(4 * entries).min(kept.len() - usize::try_from(REQUESTS).unwrap()));
         let rows = dump(&kv.kv).into_keys().filter(|(table, _)| *table == Table::Requests);
         assert!(rows.map(|(_, key)| key).eq(kept.iter().cloned()), "{entries}");
         if restarts {
