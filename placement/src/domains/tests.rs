@@ -122,3 +122,13 @@ fn the_smallest_rack_limits_the_usable_space() {
     assert_eq!(fillable(vec![1000, 10, 10], &"2+2".parse().unwrap()), 40);
     assert_eq!(fillable(vec![10], &"4+2".parse().unwrap()), 10);
 }
+
+#[test]
+fn nodes_in_service_share_a_host_if_only_the_ports_of_their_addresses_differ() {
+    let mut map = cluster(5, 1);
+    let addresses = ["[fd00::1]:7000", "[fd00::1]:7001", "[fd00::2]:7000", "a:7000", "a:7001"];
+    map.nodes.values_mut().zip(addresses).for_each(|(node, rpc)| node.rpc = rpc.to_owned());
+    map.nodes.values_mut().next_back().unwrap().state = crate::NodeState::Out;
+    let counts: Vec<_> = map.nodes.keys().map(|node| map.nodes_on_host(*node)).collect();
+    assert_eq!(counts, [2, 2, 1, 1, 1]);
+}
