@@ -29,9 +29,6 @@ use std::{
 /// A store keeps the values with which it was created.
 const MERGED_BUFFERS: u8 = 16;
 pub(super) const TABLE_BYTES: u64 = 16 << 20;
-/// The sizes of the next levels against the one before: 2.5, 7.5 and 240 GiB. The engine's choice of a merge blocks writers, and is
-/// cubic in the tables of the level that overflows: 0.8 s for the 25 GiB that its default ratio of ten gives the third level.
-const LEVEL_RATIOS: [f32; 3] = [10.0, 3.0, 32.0];
 /// The number of unmerged tables at which writers wait. Earlier releases have the same, and must continue after a rollback.
 const UNMERGED_TABLES_MAX: usize = 20;
 /// Exceeds what two merges write. A merge is not measured while the disk can easily spare this.
@@ -44,10 +41,7 @@ const SPARE_BYTES_MAX: u64 = 4 * MERGED_BUFFERS as u64 * TABLE_BYTES;
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) fn strategy() -> Leveled {
-    Leveled::default()
-        .with_l0_threshold(MERGED_BUFFERS)
-        .with_table_target_size(TABLE_BYTES)
-        .with_level_ratio_policy(LEVEL_RATIOS.into())
+    Leveled::default().with_l0_threshold(MERGED_BUFFERS).with_table_target_size(TABLE_BYTES)
 }
 
 /// The filters and indexes of merged tables are stored in blocks of 4 KiB. Otherwise each lookup that misses the cache
@@ -315,27 +309,5 @@ mod tests {
         assert!(kv.get(Table::Current, &key(5, 2500)).unwrap().is_some());
         let read = memory.cached_bytes() - before;
         assert!((1..40 << 10).contains(&read), "{read} bytes");
-    }
-
-    #[test]
-    fn only_the_last_level_of_a_large_store_has_many_tables() {
-        let dir = tempfile::tempdir().unwrap();
-        // Each table here stands for eight.
-        let scaled = std::sync::Arc::new(strategy().with_l0_threshold(2).with_table_target_size(32 << 10));
-        let database = fjall::Database::builder(dir.path()).worker_threads_unchecked(0).open().unwrap();
-        let tree = &database.keyspace("tables", fjall::KeyspaceCreateOptions::default).unwrap().tree;
-        for flush in 0..170u8 {
-            for row in 0..64 {
-                tree.insert(&blake3::hash(&key(flush, row)).as_bytes()[..], vec![1; 1024], flush.into());
-            }
-            tree.flush_active_memtable(0).unwrap();
-            let mut version = None;
-            while version.replace(tree.current_version().id()) != Some(tree.current_version().id()) {
-                tree.compact(scaled.clone(), lsm_tree::SeqNo::MAX).unwrap();
-            }
-        }
-        let levels: Vec<_> = tree.current_version().iter_levels().map(|level| level.table_count()).collect();
-        let (last, others) = levels.split_last().unwrap();
-        assert!(*last > 200 && others.iter().all(|tables| *tables <= 90), "{levels:?}");
     }
 }
