@@ -4,6 +4,7 @@
 //! engine failed stays in place, answers nothing and says so in its status.
 
 mod open;
+mod status;
 
 pub(super) use open::open_parts;
 
@@ -21,7 +22,7 @@ use super::{
     sending::Sending,
     settings::RaftSettings,
     spool::{Spool, Way, spill},
-    status::{Condition, GroupStatus, LastEntry, Role},
+    status::{LastEntry, Role},
     types::{LogId, RaftTypes, SnapshotMeta, replica},
     watch::RaftWatch,
     wire,
@@ -39,14 +40,11 @@ use ashlar_catalog::{
 use ashlar_kv::Failure;
 use ashlar_kv::{Kv, KvError};
 use ashlar_rpc::{Method, Peers};
-use ashlar_runtime::{
-    Env, Opaque, Pool, RngExt,
-    sync::{Mutex, lock},
-};
+use ashlar_runtime::{Env, Opaque, Pool, RngExt, sync::Mutex};
 use ashlar_types::{GroupId, ReplicaId};
 use openraft::{
     ChangeMembers, EmptyNode, Raft, ServerState, Snapshot,
-    async_runtime::{instant::Instant as _, watch::WatchReceiver as _},
+    async_runtime::watch::WatchReceiver as _,
     errors::{ForwardToLeader, InitializeError, RaftError},
     raft::VoteRequest,
     storage::RaftLogStorage as _,
@@ -160,20 +158,9 @@ pub(crate) struct Replica {
     starved: Arc<AtomicBool>,
     /// What it had applied when it opened. Openraft reports nothing until its task has run for the first time.
     pub(super) applied_at_start: Option<u64>,
-    seen: Mutex<Seen>,
+    seen: Mutex<status::Seen>,
     pub(super) catch_up: Arc<CatchUp>,
     metrics: GroupMetrics,
-}
-
-/// When something was first seen, by the monotonic clock.
-#[derive(Debug, Default)]
-struct Seen {
-    /// The term that this replica leads.
-    leading: Option<(u64, Duration)>,
-    /// The index of the last snapshot.
-    snapshot: Option<(u64, Duration)>,
-    /// Entries covered when the replica was opened.
-    opened: u64,
 }
 
 impl Replica {
@@ -399,86 +386,6 @@ impl Replica {
         self.shared.apply_pool.run(call).await.map_err(io::Error::other)?
     }
 
-    pub(crate) fn status(&self) -> GroupStatus {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let members = metrics.membership_config.membership();
-        let role = match (&metrics.running_state, metrics.state) {
-            (Err(_), _) | (Ok(()), ServerState::Shutdown) => Role::Stopped,
-            (Ok(()), ServerState::Learner) => Role::Learner,
-            (Ok(()), ServerState::Follower) => Role::Follower,
-            (Ok(()), ServerState::Candidate) => Role::Candidate,
-            (Ok(()), ServerState::Leader) => Role::Leader,
-        };
-        let condition = match role {
-            Role::Stopped => Condition::Failed,
-            // Raft stops only at the next write.
-            _ if self.state.failure() == Some(Failure::Damaged) => Condition::Failed,
-            Role::Learner | Role::Follower | Role::Candidate | Role::Leader if self.is_frozen() => {
-                Condition::Frozen
-            }
-            Role::Learner | Role::Follower | Role::Candidate | Role::Leader => Condition::Sound,
-        };
-        let committed = metrics.local_committed.map(|id| id.index);
-        let last_applied = metrics.last_applied.map(|id| id.index);
-        let lag = match &metrics.replication {
-            Some(members) => {
-                let slowest = members.values().map(|matched| entries(matched.map(|id| id.index))).min();
-                entries(metrics.last_log_index).saturating_sub(slowest.unwrap_or(u64::MAX))
-            }
-            None => entries(committed).saturating_sub(entries(last_applied)),
-        };
-        let changing = members.get_joint_config().len() > 1
-            || metrics.membership_config.log_id() != metrics.committed_membership_config.log_id();
-        // One that was cut off from most voters leads nobody, though it cannot know whether they have elected another. A single
-        // voter has nobody to hear from.
-        let is_alone = role == Role::Leader
-            && members.voter_ids().count() > 1
-            && metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() > LEADS_ALONE);
-        let status = GroupStatus {
-            role,
-            // What a stopped replica knew last may be long over.
-            leader: metrics
-                .current_leader
-                .filter(|_| role != Role::Stopped && !is_alone)
-                .map(|leader| replica(leader).node),
-            term: metrics.current_term,
-            last_log: metrics.last_log_index,
-            committed,
-            last_applied,
-            voters: members.voter_ids().map(replica).collect(),
-            learners: members.non_write_voter_ids().map(replica).collect(),
-            changing,
-            purged: metrics.purged.map(|id| id.index),
-            snapshot: metrics.snapshot.map(|id| id.index),
-            lag,
-            log_bytes: self.shared.log.get().replica_stats(self.group).map(|stats| stats.bytes),
-            ..GroupStatus::closed(self.group, self.id, condition)
-        };
-        self.metrics.complete(self.since(status))
-    }
-
-    /// Fills in since when things are as they are.
-    fn since(&self, status: GroupStatus) -> GroupStatus {
-        let now = self.shared.env.clock.monotonic();
-        let mut seen = lock(&self.seen);
-        let follow = |known: Option<(u64, Duration)>, value: Option<u64>| {
-            value.map(|value| known.filter(|(known, _)| *known == value).unwrap_or((value, now)))
-        };
-        seen.leading = follow(seen.leading, (status.role == Role::Leader).then_some(status.term));
-        seen.snapshot = follow(seen.snapshot, status.snapshot);
-        let age = |since: Option<(u64, Duration)>| {
-            since.and_then(|(_, since)| u64::try_from(now.saturating_sub(since).as_millis()).ok())
-        };
-        GroupStatus {
-            leading_ms: age(seen.leading),
-            snapshot_age_ms: age(seen.snapshot),
-            log_bytes: self.shared.log.get().replica_stats(self.group).map(|stats| stats.bytes),
-            applied_entries: entries(status.last_applied).saturating_sub(seen.opened),
-            ..status
-        }
-    }
-
     /// Leader only: whether a replica is a member; `None` if that is not known or being changed.
     pub(crate) async fn membership_of(&self, id: ReplicaId) -> Option<Membership> {
         if self.not_leader().is_some() {
@@ -601,8 +508,6 @@ fn entries(index: Option<u64>) -> u64 {
     index.map_or(0, |index| index + 1)
 }
 
-/// A leader that no majority has answered for so long counts as none: several heartbeats, and less than people wait.
-const LEADS_ALONE: Duration = Duration::from_secs(3);
 /// A learner this close to the leader's log may vote.
 const CAUGHT_UP_ENTRIES: u64 = 1_000;
 /// A voter this close to the leader's log has the rest before it stands for election.

@@ -1,6 +1,6 @@
 //! Opens a replica: its tables, its log, and Raft on top of them.
 
-use super::{Replica, ReplicaError, Seen, Shared, entries};
+use super::{Replica, ReplicaError, Shared, entries, status::Seen};
 use crate::{
     log::LogStore,
     metrics::GroupMetrics,
