@@ -386,7 +386,7 @@ impl MetadataNode {
 
     /// The leader of one group, as this node's replica knows it. Unlike `status`, it reads no other group.
     pub fn leader(&self, group: GroupId) -> Option<NodeId> {
-        self.replica(group)?.status().leader
+        self.replica(group)?.leader()
     }
 
     /// The index of the last entry that the replica here has applied; 0 without one.

@@ -175,7 +175,7 @@ async fn keep_map(node: &MetadataNode, map: &Arc<ClusterMap>, kept: &mut MapEpoc
 
 /// A node that group 0's leader does not tell asks another one, in turn at random.
 async fn hear_of_newer_map(node: &Arc<MetadataNode>, map: &ClusterMap, memory: &mut Memory) {
-    let is_led = node.replica(GroupId::SYSTEM).is_some_and(|replica| replica.status().leader.is_some());
+    let is_led = node.replica(GroupId::SYSTEM).is_some_and(|replica| replica.leader().is_some());
     // A follower gets the map from its leader, but that leader may be in a history that the others have left.
     let now = node.shared.env.clock.monotonic();
     if is_led && now.saturating_sub(memory.asked) < OTHERS_INTERVAL {

@@ -3,12 +3,13 @@
 use super::{Replica, entries};
 use crate::raft::{
     status::{Condition, GroupStatus, Role},
-    types::replica,
+    types::{RaftTypes, replica},
 };
 use ashlar_kv::Failure;
 use ashlar_runtime::sync::lock;
+use ashlar_types::NodeId;
 use openraft::{
-    ServerState,
+    RaftMetrics, ServerState,
     async_runtime::{instant::Instant as _, watch::WatchReceiver as _},
 };
 use std::time::Duration;
@@ -28,17 +29,16 @@ pub(super) struct Seen {
 }
 
 impl Replica {
+    /// That of [`Self::status`], at a fraction of its cost. Every job asks for it at every step.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        leader(&self.raft.metrics().borrow_watched())
+    }
+
     pub(crate) fn status(&self) -> GroupStatus {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let members = metrics.membership_config.membership();
-        let role = match (&metrics.running_state, metrics.state) {
-            (Err(_), _) | (Ok(()), ServerState::Shutdown) => Role::Stopped,
-            (Ok(()), ServerState::Learner) => Role::Learner,
-            (Ok(()), ServerState::Follower) => Role::Follower,
-            (Ok(()), ServerState::Candidate) => Role::Candidate,
-            (Ok(()), ServerState::Leader) => Role::Leader,
-        };
+        let role = role(&metrics);
         let condition = match role {
             Role::Stopped => Condition::Failed,
             // Raft stops only at the next write.
@@ -59,18 +59,9 @@ impl Replica {
         };
         let changing = members.get_joint_config().len() > 1
             || metrics.membership_config.log_id() != metrics.committed_membership_config.log_id();
-        // One that was cut off from most voters leads nobody, though it cannot know whether they have elected another. A single
-        // voter has nobody to hear from.
-        let is_alone = role == Role::Leader
-            && members.voter_ids().count() > 1
-            && metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() > LEADS_ALONE);
         let status = GroupStatus {
             role,
-            // What a stopped replica knew last may be long over.
-            leader: metrics
-                .current_leader
-                .filter(|_| role != Role::Stopped && !is_alone)
-                .map(|leader| replica(leader).node),
+            leader: leader(&metrics),
             term: metrics.current_term,
             last_log: metrics.last_log_index,
             committed,
@@ -81,7 +72,6 @@ impl Replica {
             purged: metrics.purged.map(|id| id.index),
             snapshot: metrics.snapshot.map(|id| id.index),
             lag,
-            log_bytes: self.shared.log.get().replica_stats(self.group).map(|stats| stats.bytes),
             ..GroupStatus::closed(self.group, self.id, condition)
         };
         self.metrics.complete(self.since(status))
@@ -107,4 +97,24 @@ impl Replica {
             ..status
         }
     }
+}
+
+fn role(metrics: &RaftMetrics<RaftTypes>) -> Role {
+    match (&metrics.running_state, metrics.state) {
+        (Err(_), _) | (Ok(()), ServerState::Shutdown) => Role::Stopped,
+        (Ok(()), ServerState::Learner) => Role::Learner,
+        (Ok(()), ServerState::Follower) => Role::Follower,
+        (Ok(()), ServerState::Candidate) => Role::Candidate,
+        (Ok(()), ServerState::Leader) => Role::Leader,
+    }
+}
+
+fn leader(metrics: &RaftMetrics<RaftTypes>) -> Option<NodeId> {
+    let role = role(metrics);
+    // A leader that is cut off from most voters cannot know whether they have elected another. A single voter needs no replies.
+    let is_alone = role == Role::Leader
+        && metrics.last_quorum_acked.is_some_and(|acked| acked.elapsed() > LEADS_ALONE)
+        && metrics.membership_config.membership().voter_ids().count() > 1;
+    // The last leader that a stopped replica knew may be out of date.
+    metrics.current_leader.filter(|_| role != Role::Stopped && !is_alone).map(|leader| replica(leader).node)
 }
