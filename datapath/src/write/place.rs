@@ -77,11 +77,11 @@ impl Placement {
                 profile,
                 usable,
                 &core.pg_sizes.read(),
-                core.env.rng.u64(),
+                core.env.rng.buffered().u64(),
             )
         });
         let pg = if let Writer::Replacing { margin } = writer {
-            ashlar_placement::safe_pgs(&map, profile, usable, pg, core.env.rng.u64())
+            ashlar_placement::safe_pgs(&map, profile, usable, pg, core.env.rng.buffered().u64())
                 .find(|pg| core.outlook.keeps(&map, *pg, margin))
                 .ok_or(NO_SAFE_PLACE)?
         } else {
@@ -116,7 +116,7 @@ impl Placement {
             return None;
         }
         let is_fast = |drive| usable(drive) && !slow.contains(&drive);
-        let pg = ashlar_placement::choose_pg(map, profile, is_fast, core.env.rng.u64())?;
+        let pg = ashlar_placement::choose_pg(map, profile, is_fast, core.env.rng.buffered().u64())?;
         let mut slots = map.pgs.get(&pg)?.slots.iter();
         slots.all(|slot| slot.next.or(slot.current).is_some_and(is_fast)).then_some(pg)
     }
@@ -133,7 +133,13 @@ impl Placement {
         let usable = |drive| fits(drive) && is_usable(core, self.writer, refused, drive);
         // A drive that has failed leaves room in its node and rack.
         self.taken.retain(|drive| !refused.contains_key(drive) || planted(Plant::HandoffLeavesRack));
-        let drive = ashlar_placement::handoff(&self.map, self.pg, &self.taken, usable, core.env.rng.u64())?;
+        let drive = ashlar_placement::handoff(
+            &self.map,
+            self.pg,
+            &self.taken,
+            usable,
+            core.env.rng.buffered().u64(),
+        )?;
         self.taken.insert(drive);
         Some(drive)
     }

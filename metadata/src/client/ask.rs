@@ -125,7 +125,7 @@ impl Inner {
         let nodes: Vec<NodeId> = replicas.voters.iter().chain(learners).map(|replica| replica.node).collect();
         let here = self.node.node().filter(|_| !A::CHANGES && self.node.replica(group).is_some());
         let first = here.or(self.known(group).leader);
-        let place = self.env().rng.below(nodes.len().max(1) as u64);
+        let place = self.env().rng.buffered().below(nodes.len().max(1) as u64);
         Turn::new(first, nodes, usize::try_from(place).unwrap_or(0)).postponing(&self.silent.read())
     }
 

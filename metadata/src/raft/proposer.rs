@@ -143,7 +143,7 @@ async fn drive(env: Env, raft: Raft<RaftTypes, Machine>, queue: Arc<Queue>) {
             together = queue.take(), if under_way.len() < UNDER_WAY => {
                 let (payloads, answers): (Vec<_>, Vec<_>) = together.into_iter().unzip();
                 let writing = raft.client_write_many(payloads, WriteOption::default());
-                match Runtime::scope(env.rng.u64(), Box::pin(writing)).await {
+                match Runtime::scope(env.rng.buffered().u64(), Box::pin(writing)).await {
                     Ok(results) => under_way.push(deliver(results, answers)),
                     Err(_) => answers.into_iter().for_each(|answer| tell(answer, Err(STOPPED))),
                 }

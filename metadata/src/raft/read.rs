@@ -137,7 +137,7 @@ impl ReplicaRef {
             return Ok(applied.map_or(0, |applied| applied.index()));
         }
         let confirming = self.raft.get_read_linearizer(LinearizerOption::new(Some(self.ack_age), true));
-        match Runtime::scope(self.env.rng.u64(), Box::pin(confirming)).await {
+        match Runtime::scope(self.env.rng.buffered().u64(), Box::pin(confirming)).await {
             Ok(confirmed) => Ok(confirmed.read_log_id().index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(to))) => Err(forward(&to)),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {

@@ -291,7 +291,7 @@ impl Replica {
 
     /// Openraft draws and spawns inside a seed scope only. Boxed: its futures take tens of kilobytes.
     pub(super) async fn scoped<F: Future>(&self, call: F) -> F::Output {
-        Runtime::scope(self.shared.env.rng.u64(), Box::pin(call)).await
+        Runtime::scope(self.shared.env.rng.buffered().u64(), Box::pin(call)).await
     }
 
     /// Whether the group has begun, as far as this replica knows.
