@@ -132,7 +132,11 @@ impl S3Service {
 
         let expects_continue = parts.headers.contains_key(header::EXPECT);
         let logged = OnceLock::new();
-        let mut work = Box::pin(self.answer(&mut parts, routed, body.clone(), &logged, record.request_id()));
+        // With the allocation first, the 11 KiB of this future are not copied from the stack.
+        let mut work = Box::into_pin(Box::write(
+            Box::new_uninit(),
+            self.answer(&mut parts, routed, body.clone(), &logged, record.request_id()),
+        ));
         let began = self.shared.env.clock.monotonic();
         let mut received_bytes = 0;
         let outcome = loop {

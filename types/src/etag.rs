@@ -65,12 +65,12 @@ pub struct ETag(String);
 
 impl ETag {
     pub fn from_md5(digest: [u8; 16]) -> Self {
-        Self(hex(&digest))
+        Self(format!("{:032x}", u128::from_be_bytes(digest)))
     }
 
     /// The tag of a multipart object from the MD5 over its parts' binary MD5s.
     pub fn from_parts_md5(digest: [u8; 16], parts: usize) -> Self {
-        Self(format!("{}-{parts}", hex(&digest)))
+        Self(format!("{:032x}-{parts}", u128::from_be_bytes(digest)))
     }
 
     /// Takes a tag as clients send it, with or without quotes; a weak prefix is dropped, because S3 compares tags
@@ -99,7 +99,7 @@ impl ETag {
 
     /// As HTTP wants it: in quotes.
     pub fn quoted(&self) -> String {
-        format!("\"{}\"", self.0)
+        ["\"", &self.0, "\""].concat()
     }
 }
 
@@ -109,17 +109,16 @@ impl fmt::Display for ETag {
     }
 }
 
-fn hex(bytes: &[u8]) -> String {
-    use fmt::Write;
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut out, byte| {
-        write!(out, "{byte:02x}").expect("writing to a string does not fail");
-        out
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_digest_keeps_its_byte_order_and_leading_zeros() {
+        let (digest, text) = (0x0102_u128.to_be_bytes(), "00000000000000000000000000000102");
+        assert_eq!(ETag::from_md5(digest).as_str(), text);
+        assert_eq!(ETag::from_parts_md5(digest, 3).as_str(), format!("{text}-3"));
+    }
 
     #[test]
     fn tags_keep_their_digest_and_lose_their_quotes() {

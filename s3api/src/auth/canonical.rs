@@ -15,6 +15,7 @@ use crate::{
 use http::{HeaderMap, HeaderName, Uri, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use sha2::{Digest, Sha256};
+use std::borrow::Cow;
 
 /// All but the unreserved characters of RFC 3986.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -77,8 +78,10 @@ fn write(signed: &Signed<'_>, repeated: Repeated, mut out: impl FnMut(&[u8])) ->
     line(signed.method.as_str().as_bytes());
     line(path(signed.uri.path())?.as_bytes());
     line(query(signed.uri.query().unwrap_or_default(), repeated)?.as_bytes());
+    let mut value = Vec::with_capacity(128);
     for name in signed.signed_headers {
-        let mut value = name.as_str().as_bytes().to_vec();
+        value.clear();
+        value.extend_from_slice(name.as_str().as_bytes());
         value.push(b':');
         append_value(&mut value, name, signed)?;
         line(&value);
@@ -128,7 +131,7 @@ fn append_collapsed(out: &mut Vec<u8>, value: &[u8]) {
 }
 
 pub(super) fn path(raw: &str) -> S3Result<String> {
-    Ok(percent_encode(&decode(raw)?, ENCODED_IN_PATH).to_string())
+    Ok(Cow::from(percent_encode(&decode(raw)?, ENCODED_IN_PATH)).into_owned())
 }
 
 /// Sorted by encoded name, then by encoded value.
@@ -162,7 +165,7 @@ pub(super) fn decode(raw: &str) -> S3Result<Vec<u8>> {
             return Err(S3Error::new(ErrorCode::InvalidURI));
         }
     }
-    Ok(percent_decode_str(raw).collect())
+    Ok(Cow::from(percent_decode_str(raw)).into_owned())
 }
 
 #[cfg(test)]

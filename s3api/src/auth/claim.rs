@@ -230,7 +230,7 @@ pub(super) fn check_expiry(end: Timestamp, now: Timestamp) -> S3Result<()> {
 }
 
 pub(super) fn string_to_sign(timestamp: &str, scope: &str, canonical_digest: &[u8; 32]) -> String {
-    format!("{ALGORITHM}\n{timestamp}\n{scope}\n{}", hex::encode(canonical_digest))
+    [ALGORITHM, timestamp, scope, &hex::encode(canonical_digest)].join("\n")
 }
 
 /// `host;x-amz-date`, in any order. `None`: not names in lower case, or one twice.

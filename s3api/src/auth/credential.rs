@@ -38,7 +38,7 @@ impl Credential {
 
     /// All but the key id.
     pub(super) fn scope(&self) -> String {
-        format!("{}/{}/{}/{}", self.date, self.region, self.service, self.terminal)
+        [&*self.date, &self.region, &self.service, &self.terminal].join("/")
     }
 
     pub(super) fn signing_key(&self, secret: &str) -> SigningKey {
@@ -61,19 +61,20 @@ impl Credential {
 }
 
 /// Signs for one secret, day, region and service. As good as the secret for that day.
+/// It keeps the hashed key, which saves two of the six blocks of a signature.
 #[derive(Clone)]
-pub(super) struct SigningKey([u8; 32]);
+pub(super) struct SigningKey(Hmac<Sha256>);
 
 impl SigningKey {
     pub(super) fn derive(secret: &str, date: &str, region: &str, service: &str) -> Self {
         let day = hmac(format!("AWS4{secret}").as_bytes(), date.as_bytes());
         let region = hmac(&day, region.as_bytes());
         let service = hmac(&region, service.as_bytes());
-        Self(hmac(&service, TERMINAL.as_bytes()))
+        Self(keyed(&hmac(&service, TERMINAL.as_bytes())))
     }
 
     pub(super) fn sign(&self, text: &[u8]) -> [u8; 32] {
-        hmac(&self.0, text)
+        self.0.clone().chain_update(text).finalize().into_bytes().into()
     }
 }
 
@@ -85,9 +86,11 @@ impl fmt::Debug for SigningKey {
 }
 
 fn hmac(key: &[u8], text: &[u8]) -> [u8; 32] {
-    let mut mac = Hmac::<Sha256>::new_from_slice(key).expect("HMAC takes keys of any length");
-    mac.update(text);
-    mac.finalize().into_bytes().into()
+    SigningKey(keyed(key)).sign(text)
+}
+
+fn keyed(key: &[u8]) -> Hmac<Sha256> {
+    Hmac::new_from_slice(key).expect("HMAC takes keys of any length")
 }
 
 #[cfg(test)]
@@ -110,7 +113,8 @@ mod tests {
             [("old", "20130524"), ("old", "20130524"), ("new", "20130524"), ("new", "20130525")]
         {
             let credential = Credential::parse(&format!("a/{date}/r/s3/aws4_request")).unwrap();
-            assert_eq!(credential.signing_key(secret).0, SigningKey::derive(secret, date, "r", "s3").0);
+            let derived = SigningKey::derive(secret, date, "r", "s3");
+            assert_eq!(credential.signing_key(secret).sign(b"text"), derived.sign(b"text"));
         }
     }
 
