@@ -59,8 +59,8 @@ def bench(program: str, store: Store, options: str, on_load: Callable[[], None] 
 
 def run(program: str, store: Store, workload: str, seconds: int, kill_node: Callable[[], None] | None) -> None:
     """Runs one workload on one store."""
-    # Ashlar caches an object on its second read, so the cache takes longer to fill.
-    warm_up = 8 if kill_node else 5 if "MiB GET" in workload else 2
+    # Ashlar caches an object on its second read. At 500 MiB/s, 5 s of random reads leave up to a fifth uncached.
+    warm_up = 20 if "MiB GET" in workload else 8 if kill_node else 2
     options = f"--time {seconds}s --warm-up {warm_up}s {WORKLOADS[workload]}"
     store.record(workload, result_of(store, workload, bench(program, store, options, kill_node), seconds))
 
