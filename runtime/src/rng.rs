@@ -17,8 +17,8 @@ pub trait Rng: Debug + Send + Sync {
 
 /// Numbers from any source of bytes.
 pub trait RngExt: Rng {
-    /// Equally unpredictable, without a system call for each number. But clones of a running virtual machine repeat what
-    /// was buffered, so this is not for keys, nonces or values that must be unique.
+    /// As unpredictable as [`Rng::fill`], without a system call for each number. But clones of a running virtual machine
+    /// repeat what was buffered, so this is not for keys, nonces or values that must be unique.
     fn buffered(&self) -> Buffered<'_, Self> {
         Buffered(self)
     }

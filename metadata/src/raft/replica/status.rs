@@ -29,7 +29,7 @@ pub(super) struct Seen {
 }
 
 impl Replica {
-    /// That of [`Self::status`], at a fraction of its cost. Every job asks for it at every step.
+    /// The leader that [`Self::status`] reports, without its cost: every job needs it at every step.
     pub(crate) fn leader(&self) -> Option<NodeId> {
         leader(&self.raft.metrics().borrow_watched())
     }
@@ -77,7 +77,7 @@ impl Replica {
         self.metrics.complete(self.since(status))
     }
 
-    /// Fills in since when things are as they are.
+    /// Adds the ages of the leadership and the snapshot, the size of the log, and the count of applied entries.
     fn since(&self, status: GroupStatus) -> GroupStatus {
         let now = self.shared.env.clock.monotonic();
         let mut seen = lock(&self.seen);
