@@ -2,7 +2,7 @@
 
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::Sha256;
-use std::{cell::RefCell, collections::BTreeMap, fmt};
+use std::{cell::RefCell, collections::BTreeMap, fmt, sync::Arc};
 use subtle::ConstantTimeEq;
 
 pub(super) const SERVICE: &str = "s3";
@@ -63,18 +63,18 @@ impl Credential {
 /// Signs for one secret, day, region and service. As good as the secret for that day.
 /// It keeps the hashed key, which saves two of the six blocks of a signature.
 #[derive(Clone)]
-pub(super) struct SigningKey(Hmac<Sha256>);
+pub(super) struct SigningKey(Arc<Hmac<Sha256>>);
 
 impl SigningKey {
     pub(super) fn derive(secret: &str, date: &str, region: &str, service: &str) -> Self {
         let day = hmac(format!("AWS4{secret}").as_bytes(), date.as_bytes());
         let region = hmac(&day, region.as_bytes());
         let service = hmac(&region, service.as_bytes());
-        Self(keyed(&hmac(&service, TERMINAL.as_bytes())))
+        Self(Arc::new(keyed(&hmac(&service, TERMINAL.as_bytes()))))
     }
 
     pub(super) fn sign(&self, text: &[u8]) -> [u8; 32] {
-        self.0.clone().chain_update(text).finalize().into_bytes().into()
+        Hmac::clone(&self.0).chain_update(text).finalize().into_bytes().into()
     }
 }
 
@@ -86,7 +86,7 @@ impl fmt::Debug for SigningKey {
 }
 
 fn hmac(key: &[u8], text: &[u8]) -> [u8; 32] {
-    SigningKey(keyed(key)).sign(text)
+    keyed(key).chain_update(text).finalize().into_bytes().into()
 }
 
 fn keyed(key: &[u8]) -> Hmac<Sha256> {
