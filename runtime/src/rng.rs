@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, fmt::Debug};
 
-/// The kernel returns this many bytes for little more than the cost of the system call.
+/// 64 numbers, which cost about twice as much as one.
 const BUFFER_BYTES: usize = 512;
 
 pub trait Rng: Debug + Send + Sync {
