@@ -1,7 +1,7 @@
 //! Lists the objects that are unreadable or lack shards, now or without a node.
 
-use crate::{bucket, member, refused, running::Running};
-use ashlar_catalog::{Ask, ask, query::Holder};
+use crate::{bucket, member, refused, running::Running, verdict::Seen};
+use ashlar_catalog::{Ask, ask, query::Holder, state::DamagedVersion};
 use ashlar_datapath::{CountedChunk, query_error};
 use ashlar_gateway::position::name_of;
 use ashlar_member::{
@@ -10,10 +10,10 @@ use ashlar_member::{
 };
 use ashlar_proto::admin as wire;
 use ashlar_types::{
-    BucketId, GroupId, ListEntry, ObjectError, ShardOwner, VersionQuery, history::BucketRef,
+    BucketId, Feature, GroupId, ListEntry, ObjectError, ShardOwner, VersionQuery, history::BucketRef,
     service::BucketInfo,
 };
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, fmt::Display, time::Duration};
 use tonic::Status;
 
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -45,10 +45,27 @@ pub(crate) async fn damaged(
     };
     page.found.retain(|found| only.as_ref().is_none_or(|only| only.id == found.chunk.bucket));
     let old_copy_chunks = page.found.extract_if(.., |found| found.is_old_copy()).count() as u64;
-    let (names, mut objects, mut hidden) = (bucket_names(running, &page).await?, Vec::new(), Vec::new());
+    let mut small = unreadable_inline(running, from).await?;
+    small.retain(|version| only.as_ref().is_none_or(|only| only.id == version.bucket));
+    let names = bucket_names(running, !page.found.is_empty() || !small.is_empty()).await?;
+    let (mut objects, mut hidden) = (Vec::new(), Vec::new());
+    let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    let voters = running.map.borrow().groups.get(&from.group).map_or(0, |group| group.voters.len());
+    for DamagedVersion { bucket, key, id, is_hidden } in small {
+        let Some(name) = names.get(&bucket) else { continue };
+        let list = if is_hidden { &mut hidden } else { &mut objects };
+        list.push(wire::DamagedObject {
+            bucket: name.to_string(),
+            key: key.to_string(),
+            version_id: id.to_string(),
+            readable: false,
+            available_shards: 0,
+            needed_shards: 1,
+            total_shards: number(voters),
+        });
+    }
     for Affected { chunk, present, holder, .. } in &page.found {
         let Some(name) = names.get(&chunk.bucket) else { continue };
-        let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         // Scripts delete the listed objects, and a hidden version can have the id of a live one.
         let list = if matches!(holder, Some(Holder::Hidden(_))) { &mut hidden } else { &mut objects };
         list.push(wire::DamagedObject {
@@ -86,7 +103,7 @@ pub(crate) async fn needing_node(
         return Ok(Default::default());
     };
     let incomplete = page.next.is_none() && !running.router.end_scan(lease).await;
-    let names = bucket_names(running, &page).await?;
+    let names = bucket_names(running, !page.found.is_empty()).await?;
     // An object that is lost already does not need the node.
     let needing = page.found.iter().filter(|found| found.present + found.absent.len() >= found.chunk.needed);
     let name = |Affected { chunk, .. }: &Affected| {
@@ -100,6 +117,17 @@ pub(crate) async fn needing_node(
         next: cursor(page.next, lease),
         incomplete,
     })
+}
+
+/// The small objects that no working voter can read. The first page of their group lists them.
+async fn unreadable_inline(running: &Running, from: Position) -> Result<Vec<DamagedVersion>, Status> {
+    let group = from.group;
+    if from != Position::first(group) || !running.has(Feature::SeparateValues) {
+        return Ok(Vec::new());
+    }
+    let nodes = Seen::by(running).all_damaged_voters(group);
+    let found = running.metadata_node.damaged_on_all(group, &nodes).await;
+    found.map_err(|node| not_checked(group, &format!("node {node} did not list its damaged small objects")))
 }
 
 /// Begins a scan, or continues it at a position. `home`: of the only bucket that is wanted.
@@ -144,12 +172,12 @@ pub(crate) async fn find_bucket(running: &Running, text: &str) -> Result<BucketI
     })
 }
 
-fn not_checked(group: GroupId, error: &ObjectError) -> Status {
+fn not_checked(group: GroupId, error: &dyn Display) -> Status {
     Status::unavailable(format!("cannot check metadata group {group}: {error}; see `ashlar status`"))
 }
 
-async fn bucket_names(running: &Running, page: &Page) -> Result<BTreeMap<BucketId, BucketRef>, Status> {
-    let rows = if page.found.is_empty() { Vec::new() } else { running.system_query(ask::BucketRows).await? };
+async fn bucket_names(running: &Running, are_needed: bool) -> Result<BTreeMap<BucketId, BucketRef>, Status> {
+    let rows = if are_needed { running.system_query(ask::BucketRows).await? } else { Vec::new() };
     Ok(rows.into_iter().map(|row| (row.info.id, name_of(&row))).collect())
 }
 

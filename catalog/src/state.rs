@@ -32,6 +32,7 @@ mod chunks;
 mod complete;
 mod copies;
 mod crowding;
+mod damaged;
 mod delete;
 mod digest;
 mod directory;
@@ -79,6 +80,7 @@ mod tests;
 
 pub use self::{
     archive::JOB_RECORD,
+    damaged::DamagedVersion,
     digest::{Marked, TableDigest},
     garbage::NO_PG,
     install::{InstallError, PieceRewriter, is_whole},

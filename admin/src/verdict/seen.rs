@@ -123,12 +123,15 @@ impl Seen {
         self.groups.insert(id, GroupSeen { is_led: leader.is_some(), has_room, work, exposure, members });
     }
 
-    /// Whether all voters of some group have damaged small objects. Those may be the same ones.
     pub(super) fn may_have_lost_values(&self) -> bool {
-        self.damaged_values.iter().any(|(id, _)| {
-            let is_damaged = |voter: &ReplicaId| self.damaged_values.contains(&(*id, voter.node));
-            self.map.groups.get(id).is_some_and(|group| group.voters.iter().all(is_damaged))
-        })
+        self.damaged_values.iter().any(|(id, _)| !self.all_damaged_voters(*id).is_empty())
+    }
+
+    /// The nodes of the group's working voters, if each has damaged small objects. Those may be the same ones.
+    pub(crate) fn all_damaged_voters(&self, id: GroupId) -> Vec<NodeId> {
+        let voters = self.map.groups.get(&id).into_iter().flat_map(|group| &group.voters);
+        let nodes: Vec<_> = voters.filter(|voter| self.votes(id, **voter)).map(|voter| voter.node).collect();
+        if nodes.iter().all(|node| self.damaged_values.contains(&(id, *node))) { nodes } else { Vec::new() }
     }
 
     /// The same with this node stopped: its groups elect other leaders where a majority is left.
@@ -283,8 +286,9 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
             code: "metadata-damaged",
             fields: [("node", node.to_string()), ("group", group.to_string())].into(),
             what: format!("node {node} has found damaged data in metadata group {group}"),
-            to_do: "check its log and metadata disk. Repair is automatic once another replica is up; if there is \
-                none, delete the objects that the log names".into(),
+            to_do: "check its log and metadata disk. Repair is automatic once another replica is up; \
+                `ashlar objects --unreadable` lists the objects that no running replica can read"
+                .into(),
         })
     });
     let refused = ca_members(map).into_iter().filter_map(|node| {

@@ -162,6 +162,7 @@ pub(super) async fn look(
         | Answer::Mark(_)
         | Answer::LastEntry(_)
         | Answer::Values(_)
+        | Answer::Damaged(_)
         | Answer::Reinstalling
         | Answer::NotHere => None,
     }

@@ -229,6 +229,7 @@ async fn hear(
                     | Answer::Done(_)
                     | Answer::LastEntry(_)
                     | Answer::Values(_)
+                    | Answer::Damaged(_)
                     | Answer::NotHere,
                 )
                 | None => {}

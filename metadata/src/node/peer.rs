@@ -11,7 +11,7 @@ use crate::raft::{
 use ashlar_catalog::{
     encoding::{decode, encode},
     planted::{Plant, planted},
-    state::Marked,
+    state::{DamagedVersion, Marked},
 };
 use ashlar_placement::ClusterMap;
 use ashlar_rpc::{CallHandler, Caller, Method, Peers, Target};
@@ -22,6 +22,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 use std::{
+    collections::BTreeMap,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -58,6 +59,8 @@ pub(crate) enum Question {
     LastEntry { group: GroupId },
     /// Rows of `Inline`, for a replica whose own are damaged.
     Values { group: GroupId, keys: Vec<Bytes> },
+    /// The versions whose row of `Inline` is damaged.
+    Damaged { group: GroupId },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +78,7 @@ pub(crate) enum Answer {
     LastEntry(LastEntry),
     /// Keys with their values.
     Values(Vec<(Bytes, Bytes)>),
+    Damaged(BTreeMap<Bytes, DamagedVersion>),
 }
 
 /// What a replica has at the last mark.
@@ -203,5 +207,6 @@ async fn answer_to(node: &Arc<MetadataNode>, question: Question) -> Answer {
             None => Answer::NotHere,
         },
         Question::Values { group, keys } => values::read(node, group, keys).await,
+        Question::Damaged { group } => values::damaged(node, group).await,
     }
 }

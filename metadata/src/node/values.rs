@@ -4,18 +4,21 @@
 
 use super::{
     MetadataNode,
-    peer::{Answer, Question, ask_other},
+    peer::{Answer, Question, ask, ask_other},
 };
 use crate::raft::replica::Replica;
+use ashlar_catalog::state::DamagedVersion;
 use ashlar_placement::{ClusterMap, Group};
 use ashlar_runtime::sync::lock;
-use ashlar_types::GroupId;
+use ashlar_types::{GroupId, NodeId};
 use bytes::Bytes;
-use std::time::Duration;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Their values have at most 4 MiB.
 const KEYS_MAX: usize = 256;
 const ASK_LIMIT: Duration = Duration::from_secs(2);
+/// The answer may need thousands of lookups.
+const LIST_LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) async fn repair(node: &MetadataNode, map: &ClusterMap, group: &Group, replica: &Replica) {
     for other in group.voters.iter().chain(&group.learners).filter(|other| other.node != replica.id.node) {
@@ -50,4 +53,33 @@ pub(super) async fn read(node: &MetadataNode, group: GroupId, keys: Vec<Bytes>) 
         keys.filter_map(|key| state.value_for_repair(&key).map(|value| (key, value))).collect()
     });
     reading.await.map_or(Answer::NotHere, Answer::Values)
+}
+
+pub(super) async fn damaged(node: &MetadataNode, group: GroupId) -> Answer {
+    let Some(state) = node.replica(group).map(|replica| replica.state_shared()) else {
+        return Answer::NotHere;
+    };
+    let listing = node.shared.query_pool.run(move || state.damaged_versions());
+    listing.await.ok().and_then(Result::ok).map_or(Answer::NotHere, Answer::Damaged)
+}
+
+impl MetadataNode {
+    /// The small objects that are damaged on all of `nodes`. Fails with a node that gave no list, and may have good copies.
+    pub async fn damaged_on_all(
+        self: &Arc<Self>,
+        group: GroupId,
+        nodes: &[NodeId],
+    ) -> Result<Vec<DamagedVersion>, NodeId> {
+        let map = Arc::clone(&self.map.borrow());
+        let mut common: Option<BTreeMap<Bytes, DamagedVersion>> = None;
+        for node in nodes {
+            let answer = ask(self, &map, *node, &Question::Damaged { group }, LIST_LIMIT).await;
+            let Some(Answer::Damaged(mut versions)) = answer else { return Err(*node) };
+            // A lagging replica may call a version visible that is hidden by now, and whose id is its successor's.
+            versions
+                .retain(|row, version| common.as_ref().is_none_or(|common| common.get(row) == Some(version)));
+            common = Some(versions);
+        }
+        Ok(common.unwrap_or_default().into_values().collect())
+    }
 }

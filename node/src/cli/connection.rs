@@ -238,7 +238,7 @@ fn call_socket<'a>(
     (method, route): (&'static str, &'static str),
     request: Bytes,
 ) -> LocalBoxFuture<'a, anyhow::Result<Bytes>> {
-    let mut client = Grpc::new(channel.clone());
+    let mut client = Grpc::new(channel.clone()).max_decoding_message_size(ashlar_rpc::MAX_MESSAGE_BYTES);
     Box::pin(async move {
         client.ready().await.map_err(|_| connection_lost(socket))?;
         match client.unary(Request::new(request), PathAndQuery::from_static(route), Encoded).await {

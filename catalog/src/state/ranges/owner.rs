@@ -131,7 +131,7 @@ impl Reader<'_> {
         self.bucket(bucket)?.filter(|record| !record.sealed).map_or(Ok(None), |record| record.share())
     }
 
-    fn owns(&self, bucket: BucketId, key: &ObjectKey) -> Result<bool, StateError> {
+    pub(in crate::state) fn owns(&self, bucket: BucketId, key: &ObjectKey) -> Result<bool, StateError> {
         Ok(self.share(bucket)?.is_none_or(|share| share.owns(key.as_str()))
             || planted(Plant::ReadWithoutOwner))
     }
