@@ -23,6 +23,11 @@ pub enum Outage {
 }
 
 impl Outage {
+    /// Whether reads still work.
+    pub fn affects_only_writes(self) -> bool {
+        matches!(self, Self::NoMetadataSpace | Self::Full | Self::TooFewDrives { .. })
+    }
+
     /// The first line of `ashlar status`, at most 80 columns.
     pub(super) fn line(self) -> String {
         match self {

@@ -8,6 +8,8 @@ from harness.cluster import Cluster
 from harness.metrics import metric
 from harness.wait import until
 
+from features.calls import http
+
 REPAIRED = "repaired damaged small objects"
 BODIES = [random.Random(number).randbytes(16_000) for number in range(30)]
 
@@ -44,6 +46,11 @@ def check(s3, numbers):
 def delete(s3, numbers):
     for number in numbers:
         s3.delete_object(Bucket="small", Key=f"key-{number}")
+
+
+def unreadable(cluster, *bucket, kind="objects"):
+    found = cluster.cli("objects", "--unreadable", *bucket)[kind]
+    return [(each["bucket"], each["key"], each["version_id"]) for each in found]
 
 
 def wait_for_log(node, text):
@@ -108,7 +115,41 @@ def test_an_object_that_is_damaged_on_every_replica_is_refused_with_that_reason(
             check(s3, [0])
         assert refusal.value.response["ResponseMetadata"]["HTTPStatusCode"] == 503
         wait_for_log(cluster.nodes[0], "a small object is damaged on every replica")
+        until("the verdict", lambda: "DANGER: some small objects" in cluster.run("status").stdout)
+        assert unreadable(cluster) == [("small", "key-0", "null")]
+        assert http("GET", f"{cluster.url()}/-/health/cluster/read").status == 200
         check(s3, range(1, 30))
+
+
+def test_only_versions_that_no_replica_has_are_listed_until_they_are_deleted(ashlar):
+    with Cluster(ashlar) as cluster:
+        s3 = cluster.s3()
+        for bucket in ("small", "other"):
+            s3.create_bucket(Bucket=bucket)
+        s3.put_bucket_versioning(Bucket="small", VersioningConfiguration={"Status": "Enabled"})
+        lost, repaired, _ = (s3.put_object(Bucket="small", Key="a é", Body=body)["VersionId"] for body in BODIES[:3])
+        for node in cluster.nodes:
+            damage(node, 0)
+        damage(cluster.nodes[0], 1)
+        with pytest.raises(ClientError):
+            s3.get_object(Bucket="small", Key="a é", VersionId=lost)
+        until("the list", lambda: unreadable(cluster), equals=[("small", "a é", lost)])
+        assert [len(unreadable(cluster, bucket)) for bucket in ("small", "other")] == [1, 0]
+        assert s3.get_object(Bucket="small", Key="a é", VersionId=repaired)["Body"].read() == BODIES[1]
+        s3.delete_object(Bucket="small", Key="a é", VersionId=lost)
+        assert unreadable(cluster) == []
+
+
+def test_a_lost_object_in_history_is_not_listed_as_its_successor(ashlar):
+    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+        s3 = fill(cluster)
+        cluster.cli("bucket", "history", "small", "--keep", "1d")
+        damage(cluster.nodes[0], 0)
+        with pytest.raises(ClientError):
+            check(s3, [0])
+        s3.put_object(Bucket="small", Key="key-0", Body=b"new")
+        until("the list", lambda: unreadable(cluster, kind="hidden"), equals=[("small", "key-0", "null")])
+        assert unreadable(cluster) == []
 
 
 def test_lost_objects_do_not_hold_up_the_repair_of_others(ashlar):
@@ -126,6 +167,7 @@ def test_lost_objects_do_not_hold_up_the_repair_of_others(ashlar):
                 cluster.s3(node=number).get_object(Bucket="small", Key="key-0")
         wait_for_log(cluster.nodes[0], REPAIRED)
         until("the verdict", lambda: "DANGER: some small objects" in cluster.run("status").stdout)
+        until("the list", lambda: {key for _, key, _ in unreadable(cluster)}, equals={f"key-{n}" for n in range(300)})
 
 
 def test_a_single_node_loses_only_the_damaged_object(ashlar):

@@ -3,7 +3,7 @@
 use ashlar_admin::{
     running::Running,
     stopping::{MayStop, may_stop},
-    verdict::{Verdict, verdict},
+    verdict::{Outage, Verdict, verdict},
 };
 use ashlar_placement::Phase;
 use ashlar_runtime::sync::lock;
@@ -81,7 +81,9 @@ impl backend::Health for NodeHealth {
             Question::Cluster => cluster(&verdict(running)),
             Question::ClusterRead => {
                 let verdict = verdict(running);
-                Check { is_well: verdict.reads, reason: verdict.line.clone() }
+                // Not `reads`: one lost object must not take every node out of a load balancer.
+                let is_well = verdict.outage.is_none_or(Outage::affects_only_writes);
+                Check { is_well, reason: verdict.line.clone() }
             }
             Question::ClusterWithoutThisNode => without_this_node(running),
         };
