@@ -50,6 +50,8 @@ pub struct Seen {
     pub filling: BTreeSet<NodeId>,
     /// The highest feature level that all members support; `None` if one has not reported it.
     pub understood: Option<u32>,
+    /// Nodes that answer, but whose build lacks the cluster's feature level.
+    pub too_old: BTreeSet<NodeId>,
     /// The sizes lag by half a minute or more, and are empty until they are first collected.
     pub sizes: Arc<Sizes>,
     /// Closed profiles that hold old copies, and nothing else.
@@ -74,6 +76,10 @@ impl Seen {
         let map = running.map.borrow().clone();
         let health = &running.health;
         let drive = |id: &DriveId| (*id, health.drive(*id).map_or(DriveSeen::Failed, DriveSeen::of));
+        let is_too_old = |node: &NodeId| {
+            health.has_reported(*node)
+                && health.feature_level(*node).is_some_and(|level| level < map.feature_level)
+        };
         let mut seen = Self {
             down: map.nodes.keys().copied().filter(|node| !health.has_reported(*node)).collect(),
             drives: map.drives.keys().map(drive).collect(),
@@ -92,6 +98,7 @@ impl Seen {
             short: health.short(),
             filling: health.filling(),
             understood: running.understood(&map),
+            too_old: map.nodes.keys().copied().filter(is_too_old).collect(),
             sizes: running.jobs.sizes().unwrap_or_default(),
             only_old_copies: only_old_copies(running, &map),
             others: others(running, &map),

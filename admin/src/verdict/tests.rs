@@ -60,6 +60,7 @@ fn cluster(nodes: u32, drives_per_node: u32) -> Seen {
         short: BTreeSet::new(),
         filling: BTreeSet::new(),
         understood: Some(map.feature_level),
+        too_old: BTreeSet::new(),
         sizes: Arc::default(),
         only_old_copies: BTreeSet::new(),
         others: Vec::new(),

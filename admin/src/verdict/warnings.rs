@@ -119,7 +119,7 @@ fn lost(seen: &Seen, warnings: &mut Vec<Warning>) {
 
 fn members(seen: &Seen, warnings: &mut Vec<Warning>) {
     let mut damaged: BTreeMap<NodeId, Vec<GroupId>> = BTreeMap::new();
-    for (group, node) in seen.damaged_replicas.iter().filter(|(_, node)| seen.is_up(*node)) {
+    for (group, node) in seen.damaged_replicas.iter().filter(|(_, node)| can_run_replicas(seen, *node)) {
         damaged.entry(*node).or_default().push(*group);
     }
     for (node, groups) in damaged {
@@ -218,7 +218,7 @@ fn groups(seen: &Seen, warnings: &mut Vec<Warning>) {
         );
     }
     let mut failed: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
-    for (group, node) in seen.failed_replicas.iter().filter(|(_, node)| seen.is_up(*node)) {
+    for (group, node) in seen.failed_replicas.iter().filter(|(_, node)| can_run_replicas(seen, *node)) {
         failed.entry(*node).or_default().push(group.to_string());
     }
     for (node, groups) in failed {
@@ -358,6 +358,17 @@ fn nodes(seen: &Seen, warnings: &mut Vec<Warning>) {
             .with("node", id),
         );
     }
+    for id in &seen.too_old {
+        let what =
+            format!("node {id} runs a build that is too old for feature level {}", seen.map.feature_level);
+        let to_do = "install the newer build there and restart it; its metadata replicas fail until then";
+        warnings.push(Warning::new("node-too-old", what, to_do).with("node", id));
+    }
+}
+
+/// A node that is down or too old has its own warning, which names the cause.
+fn can_run_replicas(seen: &Seen, node: NodeId) -> bool {
+    seen.is_up(node) && !seen.too_old.contains(&node)
 }
 
 /// Covers only nodes that are up; the drives of the others are implied by the node's warning.

@@ -8,9 +8,15 @@ use std::collections::BTreeMap;
 
 #[derive(Debug, thiserror::Error)]
 pub enum UpgradeError {
-    #[error("{} not answer: start or remove them, then run the command again", nodes(silent, "does", "do"))]
+    #[error(
+        "{}, then run the command again",
+        nodes(silent, "does not answer: start or remove it", "do not answer: start or remove them")
+    )]
     Silent { silent: Vec<NodeId> },
-    #[error("{} an older build: upgrade them, then run the command again", nodes(older, "runs", "run"))]
+    #[error(
+        "{}, then run the command again",
+        nodes(older, "runs an older build: upgrade it", "run an older build: upgrade them")
+    )]
     Older { older: Vec<NodeId> },
     #[error(transparent)]
     Map(#[from] ChangeError),

@@ -108,7 +108,10 @@ fn print(reply: &wire::UpgradeReply) {
     println!("the cluster is at feature level {level}");
     for node in &reply.nodes {
         match node.understands {
-            Some(level) => println!("  node {:<4} supports level {level}, runs {}", node.node, build(node)),
+            Some(supported) => {
+                let advice = if supported < level { ": too old; install the newer build" } else { "" };
+                println!("  node {:<4} supports level {supported}, runs {}{advice}", node.node, build(node));
+            }
             None => println!("  node {:<4} is unreachable", node.node),
         }
     }
