@@ -17,6 +17,8 @@ pub enum MergeError {
     Apart(u64),
     #[error("the runs differ in their requests, sizes or duration")]
     Different,
+    #[error("one run is given twice, which would count its requests twice")]
+    Repeated,
 }
 
 /// Rates add up, and latencies are those of all requests together.
@@ -34,6 +36,9 @@ pub fn merge(reports: &[Report]) -> Result<Report, MergeError> {
     };
     if !reports.iter().all(is_alike) {
         return Err(MergeError::Different);
+    }
+    if reports.iter().enumerate().any(|(at, report)| reports[..at].contains(report)) {
+        return Err(MergeError::Repeated);
     }
     let mut merged = first.clone();
     for report in &reports[1..] {
@@ -84,6 +89,8 @@ fn add(known: &mut Row, row: &Row, late: usize) {
     known.latency_ms = quantiles(&latencies);
     known.latencies =
         latencies.iter_recorded().map(|found| (found.value_iterated_to(), found.count_at_value())).collect();
+    // A run that ended early has fewer seconds.
+    known.seconds.resize(known.seconds.len().max(row.seconds.len()), Second::default());
     for (second, more) in known.seconds.iter_mut().skip(late).zip(&row.seconds) {
         let Second { requests, mib, p50_ms, p99_ms, errors } = more;
         second.requests += requests;
@@ -116,6 +123,10 @@ mod tests {
         );
         let at = |report: &Report, second: usize| report.operations[0].seconds[second].requests;
         assert_eq!(at(&merged, 5), at(&a, 5) + at(&b, 4));
+
+        let mut stopped = a.clone();
+        stopped.operations[0].seconds.truncate(2);
+        assert_eq!(at(&merge(&[stopped, b.clone()]).unwrap(), 5), at(&b, 4));
 
         b.counts_from_ms = 13_000;
         assert_eq!(merge(&[a.clone(), b.clone()]), Err(MergeError::Apart(13)));

@@ -15,7 +15,7 @@ pub struct Report {
     pub counts_from_ms: u64,
     pub endpoints: Vec<String>,
     pub plan: Plan,
-    /// The run ended before its time.
+    /// The user stopped the run. Rates are those of the time that it ran.
     pub is_cut_short: bool,
     /// The run had written all that it may, and ended after so many seconds. Rates are those of that time.
     #[serde(default)]
@@ -32,7 +32,7 @@ pub struct Report {
 }
 
 impl Report {
-    /// Why the run has measured nothing; `None` if a request succeeded, or the user stopped it before any ended.
+    /// Why the run has measured nothing; `None` if a request succeeded.
     pub fn failure(&self) -> Option<String> {
         if self.operations.iter().any(|row| row.requests > 0) {
             return None;
@@ -41,7 +41,7 @@ impl Report {
         let failed: u64 = errors().map(|(_, count)| count).sum();
         match errors().max_by_key(|(_, count)| **count) {
             Some((most, _)) => Some(format!("all {failed} requests failed, most of them with: {most}")),
-            None if self.is_cut_short => None,
+            None if self.is_cut_short => Some("stopped before anything was measured".to_owned()),
             None => Some("no request completed during the measured period".to_owned()),
         }
     }
@@ -95,6 +95,6 @@ mod tests {
         report.operations.clear();
         assert!(report.failure().unwrap().starts_with("no request completed"));
         report.is_cut_short = true;
-        assert_eq!(report.failure(), None);
+        assert!(report.failure().unwrap().starts_with("stopped before"));
     }
 }

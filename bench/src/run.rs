@@ -26,6 +26,7 @@ use futures_util::{
 };
 use http::{Method, uri::Authority};
 use std::{
+    collections::BTreeSet,
     pin::pin,
     sync::{
         Arc,
@@ -37,7 +38,7 @@ use tokio::sync::{mpsc, watch};
 
 /// Connections that write objects for readers, and remove them.
 const HELPERS: usize = 16;
-/// Rounds of removing, because a store under load may refuse a request for a moment.
+/// Rounds of removing through all endpoints, because a store under load may refuse a request for a moment.
 const TRIES: u32 = 5;
 const WATCHED_EVERY: Duration = Duration::from_secs(1);
 
@@ -52,8 +53,8 @@ pub enum RunError {
     #[error("cannot use a bucket at {at}: {why}")]
     NoBucket { at: String, why: String },
     #[error(
-        "bucket {0} keeps old versions, so the run could not remove its objects: choose another bucket, or \
-         none"
+        "bucket {0} keeps old versions, so the run could not remove its objects: choose another bucket or \
+         none, or pass --keep"
     )]
     Versioned(String),
     #[error("cannot write the objects to read: {0}")]
@@ -118,7 +119,7 @@ pub async fn run(running: &Running<'_>, mut plan: Plan, space: Space) -> Result<
         }
     };
     let counts_from_ms = running.env.clock.wall().plus(shared.plan.warm_up).0;
-    let Worked { samples, machine, servers, own } = work(running, &shared).await;
+    let Worked { samples, counted, machine, servers, own } = work(running, &shared).await;
     let places = written.len();
     for (number, written) in written.iter_mut().enumerate() {
         let own = own.iter().enumerate();
@@ -127,13 +128,14 @@ pub async fn run(running: &Running<'_>, mut plan: Plan, space: Space) -> Result<
     let is_cut_short = *running.stop.borrow();
     let left = if shared.plan.keep { None } else { clean(running, written).await };
     let plan = shared.plan.clone();
-    let lasted = shared.allowance.is_used_up().then(|| samples.lasted());
+    let is_limited = shared.allowance.is_used_up();
+    let lasted = if is_limited { Some(samples.lasted()) } else { is_cut_short.then_some(counted) };
     Ok(Report {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         counts_from_ms,
         endpoints: running.endpoints.iter().map(|endpoint| endpoint.host.to_string()).collect(),
         is_cut_short,
-        write_limit_after_seconds: lasted.map(|lasted| lasted.as_secs_f64()),
+        write_limit_after_seconds: lasted.filter(|_| is_limited).map(|lasted| lasted.as_secs_f64()),
         operations: samples.rows(lasted),
         bottleneck: bottleneck(machine.as_ref(), &servers, &plan),
         machines: machine.into_iter().collect(),
@@ -154,6 +156,11 @@ impl Running<'_> {
     fn exchange(&self, number: usize) -> Exchange {
         let endpoint = self.endpoints[number % self.endpoints.len()].clone();
         Exchange::new(self.env, endpoint, Arc::clone(&self.signer))
+    }
+
+    /// One for each endpoint, beginning with that of client `first`.
+    fn exchanges(&self, first: usize) -> Vec<Exchange> {
+        (first..first + self.endpoints.len()).map(|number| self.exchange(number)).collect()
     }
 
     fn tell(&self, step: &'static str, done: u64, of: u64) {
@@ -240,6 +247,8 @@ async fn prepare(running: &Running<'_>, shared: Shared) -> Result<Arc<Shared>, F
 /// The results of all clients: what they measured, and what they left behind.
 struct Worked {
     samples: Samples,
+    /// How long requests were counted.
+    counted: Duration,
     machine: Option<Machine>,
     servers: Vec<Server>,
     /// Objects that each client has begun to write.
@@ -272,7 +281,13 @@ async fn work(running: &Running<'_>, shared: &Arc<Shared>) -> Worked {
     let (mut before, mut told) = (None, clock.monotonic());
     let mut watched = None;
     loop {
-        let tick = clock.sleep((told + WATCHED_EVERY).saturating_sub(clock.monotonic()));
+        // The servers are measured from the same moment as the clients.
+        let due = if watched.is_none() {
+            shared.counts_from.min(told + WATCHED_EVERY)
+        } else {
+            told + WATCHED_EVERY
+        };
+        let tick = clock.sleep(due.saturating_sub(clock.monotonic()));
         match select(pin!(receiver.recv()), tick).await {
             Either::Left((Some(gathered), _)) => gathered.into_iter().for_each(|sample| samples.add(sample)),
             Either::Left((None, _)) => break,
@@ -293,6 +308,8 @@ async fn work(running: &Running<'_>, shared: &Arc<Shared>) -> Worked {
             }
         }
     }
+    let counted =
+        clock.monotonic().saturating_sub(shared.counts_from).max(samples.lasted()).min(shared.plan.time);
     let servers = match watched {
         Some(watched) => watched.end(running.env).await,
         None => Vec::new(),
@@ -305,7 +322,7 @@ async fn work(running: &Running<'_>, shared: &Arc<Shared>) -> Worked {
         (seconds > 0.0).then_some(Counters::read()?.since(&before, seconds))
     });
     let own = own.iter().map(|written| written.load(Ordering::Relaxed)).collect();
-    Worked { samples, machine, servers, own }
+    Worked { samples, counted, machine, servers, own }
 }
 
 /// `None`: nothing is left.
@@ -328,18 +345,24 @@ async fn clean_place(
     of: u64,
 ) -> Option<String> {
     let written = Arc::new(written);
-    let failed = Arc::new(std::sync::Mutex::new(None));
+    // The reasons of all endpoints, because one that is down would hide the refusal of the others.
+    let failed = Arc::new(std::sync::Mutex::new(BTreeSet::new()));
     let helper = |number: usize| {
         let (written, done, failed) = (Arc::clone(&written), Arc::clone(done), Arc::clone(&failed));
-        let (mut exchange, clock) = (running.exchange(number), Arc::clone(&running.env.clock));
+        let (mut exchanges, clock) = (running.exchanges(number), Arc::clone(&running.env.clock));
         running.env.tasks.spawn("bench-clean", async move {
-            for tries_left in (0..TRIES).rev() {
-                match remove(&mut exchange, &written, number, helpers).await {
-                    Ok(()) => break,
-                    Err(_) if tries_left > 0 => clock.sleep(WATCHED_EVERY).await,
-                    Err(failure) => {
-                        *lock(&failed) = Some(failure);
+            'rounds: for tries_left in (0..TRIES).rev() {
+                let mut reasons = Vec::new();
+                for exchange in &mut exchanges {
+                    match remove(exchange, &written, number, helpers).await {
+                        Ok(()) => break 'rounds,
+                        Err(Failure(why)) => reasons.push(why),
                     }
+                }
+                if tries_left > 0 {
+                    clock.sleep(WATCHED_EVERY).await;
+                } else {
+                    lock(&failed).extend(reasons);
                 }
             }
             done.fetch_add(1, Ordering::Relaxed);
@@ -347,11 +370,13 @@ async fn clean_place(
     };
     let tasks = (0..helpers).map(helper).collect();
     running.wait_for("removing the test objects", tasks, done, of).await;
-    let failed = lock(&failed).take();
-    let finished = match failed {
-        Some(failure) => Err(failure),
-        None => finish(&mut running.exchange(0), &written.place).await,
-    };
-    let BucketPrefix { bucket, prefix, .. } = &written.place;
-    finished.err().map(|Failure(why)| format!("cannot remove the test objects in {bucket}/{prefix}: {why}"))
+    let mut reasons = std::mem::take(&mut *lock(&failed));
+    if reasons.is_empty() {
+        for mut exchange in running.exchanges(0) {
+            let Err(Failure(why)) = finish(&mut exchange, &written.place).await else { return None };
+            reasons.insert(why);
+        }
+    }
+    let (BucketPrefix { bucket, prefix, .. }, why) = (&written.place, Vec::from_iter(reasons).join(", "));
+    Some(format!("cannot remove the test objects in {bucket}/{prefix}: {why}; delete them with an S3 client"))
 }

@@ -66,7 +66,7 @@ pub fn table(report: &Report) -> String {
     }
     let _ = writeln!(text, "limited by {}", report.bottleneck);
     if report.is_cut_short {
-        text.push_str("The run was stopped early: the rates are too low.\n");
+        text.push_str("The run was stopped early: the rates cover only the time that it ran.\n");
     }
     if let Some(seconds) = report.write_limit_after_seconds {
         let _ = writeln!(

@@ -258,6 +258,11 @@ impl Load {
             if !self.json {
                 print_run(&report)?;
             }
+            for address in self.metrics.iter().filter(|address| is_unmeasured(address, &report)) {
+                eprintln!(
+                    "warning: no server figures for {address}: it did not answer with Ashlar's metrics"
+                );
+            }
             runs.push(report);
         }
         let problems: Vec<String> = runs.iter().flat_map(problems).collect();
@@ -335,6 +340,10 @@ impl Load {
             self.endpoint.clone()
         }
     }
+}
+
+fn is_unmeasured(metrics: &Authority, run: &Report) -> bool {
+    run.failure().is_none() && run.servers.iter().all(|server| server.name != metrics.as_str())
 }
 
 /// Problems that make the command fail after it has printed the results.
