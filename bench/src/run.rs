@@ -158,7 +158,7 @@ impl Running<'_> {
         Exchange::new(self.env, endpoint, Arc::clone(&self.signer))
     }
 
-    /// One for each endpoint, beginning with that of client `first`.
+    /// A connection to each endpoint, beginning with that of client `first`.
     fn exchanges(&self, first: usize) -> Vec<Exchange> {
         (first..first + self.endpoints.len()).map(|number| self.exchange(number)).collect()
     }
@@ -247,7 +247,7 @@ async fn prepare(running: &Running<'_>, shared: Shared) -> Result<Arc<Shared>, F
 /// The results of all clients: what they measured, and what they left behind.
 struct Worked {
     samples: Samples,
-    /// How long requests were counted.
+    /// The measured time, from the end of the warm-up until the clients stopped. At most the planned time.
     counted: Duration,
     machine: Option<Machine>,
     servers: Vec<Server>,

@@ -17,7 +17,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 /// Their values have at most 4 MiB.
 const KEYS_MAX: usize = 256;
 const ASK_LIMIT: Duration = Duration::from_secs(2);
-/// The answer may need thousands of lookups.
+/// The deadline for a replica's list of damaged versions, which may need thousands of lookups.
 const LIST_LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) async fn repair(node: &MetadataNode, map: &ClusterMap, group: &Group, replica: &Replica) {
