@@ -27,13 +27,22 @@ pub(crate) async fn put(
     key: ObjectKey,
     bytes: Bytes,
 ) -> Result<(), ObjectError> {
+    put_payload(running, bucket, key, payload(bytes)).await
+}
+
+pub(crate) async fn put_payload(
+    running: &Running,
+    bucket: &Arc<BucketInfo>,
+    key: ObjectKey,
+    payload: Payload,
+) -> Result<(), ObjectError> {
     let put = PutObject {
         bucket: Arc::clone(bucket),
         key,
         metadata: ObjectMetadata { owner: OWNER.to_owned(), ..ObjectMetadata::default() },
         condition: WriteCondition::default(),
         append_at: None,
-        payload: payload(bytes),
+        payload,
         seal: Default::default(),
     };
     running.store.put_object(put).await.map(drop)

@@ -11,7 +11,7 @@ use ashlar_runtime::ClockExt;
 use ashlar_sim::check::history::Value;
 use ashlar_types::{
     Bypass, Chunk, ChunkId, ObjectError, ObjectKey, WriteCondition,
-    service::{BucketInfo, DeleteKey},
+    service::{BucketInfo, DeleteKey, Payload},
 };
 use futures_util::future::join_all;
 use std::{
@@ -186,7 +186,20 @@ pub(super) async fn put(
     object: u64,
     len: usize,
 ) -> Option<(ChunkId, Chunk)> {
-    let putting = objects::put(running, bucket, key(object), bytes_of(Value(object), len));
+    put_payload(running, bucket, object, payload(object, len)).await
+}
+
+pub(super) fn payload(object: u64, len: usize) -> Payload {
+    objects::payload(bytes_of(Value(object), len))
+}
+
+pub(super) async fn put_payload(
+    running: &Running,
+    bucket: &Arc<BucketInfo>,
+    object: u64,
+    payload: Payload,
+) -> Option<(ChunkId, Chunk)> {
+    let putting = objects::put_payload(running, bucket, key(object), payload);
     running.env.clock.timeout(LIMIT, putting).await.ok()?.ok()?;
     first_chunk(running, bucket, key(object)).await
 }

@@ -1,7 +1,7 @@
 //! Commands and accidents that concern racks. Each returns whether it was possible.
 
 use super::{
-    objects::{LEN, put},
+    objects::{LEN, payload, put_payload},
     world::{Failed, World},
 };
 use crate::machine::{ail, operator::Operator};
@@ -114,7 +114,7 @@ impl World {
         };
         ail(&drive.disk, &[Operation::SyncFile], &FaultKind::Slow(SLOW));
         let (machine, bucket) = (self.any()?, self.bucket()?);
-        // An object of one row is written again to other drives; a longer one hands the slot off.
+        // A short object of declared length is written again to other drives. Only a streamed one hands the slot off.
         let profile = map.default_profile.map(|id| map.profiles[&id]).expect("it is bootstrapped");
         let two_rows = usize::from(profile.k()) * profile.stripe_unit() as usize + LEN;
         let new: Vec<(u64, usize)> =
@@ -122,7 +122,11 @@ impl World {
         self.objects.written += WRITES;
         self.objects.lens.extend(new.iter().copied());
         let written = self.on(machine, move |running| async move {
-            let write = async |(object, len)| (object, put(&running, &bucket, object, len).await);
+            let write = async |(object, len)| {
+                let mut payload = payload(object, len);
+                payload.len.take_if(|_| len == two_rows);
+                (object, put_payload(&running, &bucket, object, payload).await)
+            };
             join_all(new.into_iter().map(write)).await
         })?;
         drive.disk.faults().clear();
