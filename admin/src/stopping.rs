@@ -30,9 +30,19 @@ pub fn may_stop(running: &Running, node: NodeId) -> MayStop {
 }
 
 pub(crate) fn decide(seen: Seen, nodes: &[NodeId], name: &str) -> MayStop {
-    let then = judge(&nodes.iter().copied().fold(seen, Seen::without));
+    // An object that is lost already does not need the nodes, and must not block every stop.
+    let sound =
+        Vec::from_iter(seen.map.groups.keys().copied().filter(|id| seen.all_damaged_voters(*id).is_empty()));
+    let seen = nodes.iter().copied().fold(seen, Seen::without);
+    let then = judge(&seen);
     if let Some(outage) = then.outage {
         return MayStop::No(outage.without(name));
+    }
+    if let Some(group) = sound.into_iter().find(|id| !seen.all_damaged_voters(*id).is_empty()) {
+        return MayStop::No(format!(
+            "without {name}, small objects of metadata group {group} might be unreadable, because its other replicas \
+             are damaged and not repaired yet"
+        ));
     }
     if !then.is_counted {
         return MayStop::Perhaps("it is not known yet whether any shards are missing".into());

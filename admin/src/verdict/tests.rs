@@ -1,6 +1,7 @@
 //! Tests of the verdict under each kind of failure.
 
 use super::*;
+use crate::stopping::{MayStop, decide};
 use ashlar_member::{
     cluster::forming::{Choices, settle},
     shards::{fill::DriveSeen, replicas::Members},
@@ -486,6 +487,21 @@ fn a_refused_stop_says_what_would_happen() {
         outage.without("node 1"),
         "without node 1, 3 metadata groups would have no leader, making buckets unavailable"
     );
+}
+
+#[test]
+fn the_only_voter_without_damaged_small_objects_may_not_stop() {
+    let mut seen = cluster(3, 2);
+    let id = *seen.map.groups.last_key_value().unwrap().0;
+    let mut refused = |damaged: &[u32]| {
+        seen.damaged_values = damaged.iter().map(|node| (id, NodeId(*node))).collect();
+        let is_refused = |node: &u32| match decide(seen.clone(), &[NodeId(*node)], "it") {
+            MayStop::No(reason) => reason.contains("small objects of metadata group"),
+            _ => false,
+        };
+        Vec::from_iter((1..=3).filter(is_refused))
+    };
+    assert_eq!([refused(&[1]), refused(&[1, 2]), refused(&[1, 2, 3])], [vec![], vec![3], vec![]]);
 }
 
 fn warning(seen: &Seen, code: &str) -> Option<String> {
