@@ -21,11 +21,12 @@ pub enum MergeError {
     Repeated,
 }
 
-/// Rates add up, and latencies are those of all requests together.
+/// One report of all requests together, with rates over the time of the longest run.
 pub fn merge(reports: &[Report]) -> Result<Report, MergeError> {
+    let mut reports = reports.to_vec();
+    reports.sort_by_key(|report| report.counts_from_ms);
     let first = reports.first().ok_or(MergeError::Nothing)?;
-    let begins = reports.iter().map(|report| report.counts_from_ms);
-    let (earliest, latest) = (begins.clone().min().unwrap_or_default(), begins.max().unwrap_or_default());
+    let (earliest, latest) = (first.counts_from_ms, reports.last().unwrap_or(first).counts_from_ms);
     let apart = (latest - earliest).div_ceil(1000);
     if apart * 100 > first.plan.time.as_secs() * APART_PERCENT {
         return Err(MergeError::Apart(apart));
@@ -51,16 +52,20 @@ pub fn merge(reports: &[Report]) -> Result<Report, MergeError> {
         }
         merged.machines.extend(report.machines.clone());
         merged.is_cut_short |= report.is_cut_short;
-        let limits = merged.write_limit_after_seconds.into_iter().chain(report.write_limit_after_seconds);
-        merged.write_limit_after_seconds = limits.min_by(f64::total_cmp);
         merged.plan.clients += report.plan.clients;
         merged.plan.rate = merged.plan.rate.zip(report.plan.rate).map(|(a, b)| a + b);
+    }
+    // Adding the rates would overstate the total: when a run ends early, the others get its share of the store.
+    let longest = reports.iter().max_by(|a, b| lasted(a).total_cmp(&lasted(b))).unwrap_or(first);
+    merged.write_limit_after_seconds = longest.write_limit_after_seconds;
+    for row in merged.operations.iter_mut().filter(|row| row.requests > 0) {
+        row.rate = row.requests as f64 / lasted(longest);
+        row.mib_per_second = row.bytes as f64 / 1048576.0 / lasted(longest);
     }
     // All of them watched the same store.
     if let Some(seen) = reports.iter().max_by_key(|report| report.servers.len()) {
         merged.servers.clone_from(&seen.servers);
     }
-    merged.counts_from_ms = earliest;
     let all = |text: fn(&Report) -> Vec<String>| reports.iter().flat_map(text).collect::<BTreeSet<String>>();
     merged.endpoints = all(|report| report.endpoints.clone()).into_iter().collect();
     let busy = |report: &Report| report.machines.first().map_or(0.0, |machine| machine.busy);
@@ -73,12 +78,15 @@ pub fn merge(reports: &[Report]) -> Result<Report, MergeError> {
     Ok(merged)
 }
 
+/// The seconds that a run's rates cover; 0 if no request succeeded.
+fn lasted(report: &Report) -> f64 {
+    report.operations.iter().find(|row| row.rate > 0.0).map_or(0.0, |row| row.requests as f64 / row.rate)
+}
+
 fn add(known: &mut Row, row: &Row, late: usize) {
     known.requests += row.requests;
     known.bytes += row.bytes;
     known.keys += row.keys;
-    known.rate += row.rate;
-    known.mib_per_second += row.mib_per_second;
     for (failure, count) in &row.errors {
         *known.errors.entry(failure.clone()).or_default() += count;
     }
@@ -123,10 +131,14 @@ mod tests {
         );
         let at = |report: &Report, second: usize| report.operations[0].seconds[second].requests;
         assert_eq!(at(&merged, 5), at(&a, 5) + at(&b, 4));
+        assert_eq!(merge(&[b.clone(), a.clone()]).as_ref(), Ok(&merged));
 
         let mut stopped = a.clone();
         stopped.operations[0].seconds.truncate(2);
-        assert_eq!(at(&merge(&[stopped, b.clone()]).unwrap(), 5), at(&b, 4));
+        (stopped.operations[0].requests, stopped.operations[0].rate) = (1200, 600.0);
+        let merged = merge(&[stopped, b.clone()]).unwrap();
+        assert_eq!(at(&merged, 5), at(&b, 4));
+        assert!((merged.operations[0].rate - b.operations[0].rate - 20.0).abs() < 1e-9);
 
         b.counts_from_ms = 13_000;
         assert_eq!(merge(&[a.clone(), b.clone()]), Err(MergeError::Apart(13)));
