@@ -98,6 +98,7 @@ fn verdict_to_wire(running: &Running, verdict: Verdict) -> wire::Verdict {
     let can_end = verdict.lost_chunks == 0 && verdict.outage != Some(Outage::Unreadable);
     wire::Verdict {
         level: verdict.level.name().into(),
+        serves_reads: verdict.serves_reads(),
         line: verdict.line,
         reads: verdict.reads,
         writes: verdict.writes,

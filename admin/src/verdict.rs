@@ -77,6 +77,13 @@ pub struct Verdict {
     pub work: Option<Work>,
 }
 
+impl Verdict {
+    /// Whether reads work, apart from single lost objects. Health checks use this: no restart brings those back.
+    pub fn serves_reads(&self) -> bool {
+        self.outage.is_none_or(Outage::affects_only_writes)
+    }
+}
+
 /// The cluster as this node sees it now.
 pub fn verdict(running: &Running) -> Verdict {
     judge(&Seen::by(running))

@@ -82,7 +82,7 @@ pub(super) async fn info(request: &Request) -> Reply {
     let online = drives.clone().filter(|drive| is_online(drive)).count();
     let standard = status.profiles.iter().find(|profile| profile.standard);
     let parity = standard.and_then(|profile| profile.name.split(['+', ' ']).nth(1)?.parse::<u8>().ok());
-    let reads = status.verdict.as_ref().is_some_and(|verdict| verdict.reads);
+    let reads = status.verdict.as_ref().is_some_and(|verdict| verdict.serves_reads);
     let mut reply = json!({
         "mode": if status.phase != "ready" { "initializing" } else if reads { "online" } else { "offline" },
         "deploymentID": status.cluster,

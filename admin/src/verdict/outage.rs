@@ -24,7 +24,7 @@ pub enum Outage {
 
 impl Outage {
     /// Whether reads still work.
-    pub fn affects_only_writes(self) -> bool {
+    pub(super) fn affects_only_writes(self) -> bool {
         matches!(self, Self::NoMetadataSpace | Self::Full | Self::TooFewDrives { .. })
     }
 

@@ -6,9 +6,11 @@ import pytest
 from botocore.exceptions import ClientError
 from harness.cluster import Cluster
 from harness.metrics import metric
+from harness.s3 import ROOT_KEYS
 from harness.wait import until
 
 from features.calls import http
+from features.mc import Mc
 
 REPAIRED = "repaired damaged small objects"
 BODIES = [random.Random(number).randbytes(16_000) for number in range(30)]
@@ -118,6 +120,8 @@ def test_an_object_that_is_damaged_on_every_replica_is_refused_with_that_reason(
         until("the verdict", lambda: "DANGER: some small objects" in cluster.run("status").stdout)
         assert unreadable(cluster) == [("small", "key-0", "null")]
         assert http("GET", f"{cluster.url()}/-/health/cluster/read").status == 200
+        (info,) = Mc(cluster.url(), ROOT_KEYS, cluster.folder).json("admin info s")
+        assert (info["info"]["mode"], info["info"]["objects"]["count"]) == ("online", len(BODIES))
         check(s3, range(1, 30))
 
 

@@ -161,6 +161,20 @@ def test_without_variables_it_prints_its_keys_once(container):
     assert keys[1] not in container.log
 
 
+def test_a_lost_object_does_not_fail_the_health_check(container):
+    body = os.urandom(16_000)
+    with container.running(**KEYS, ASHLAR_BUCKET="demo"):
+        store = s3(*KEYS.values())
+        store.put_object(Bucket="demo", Key="key", Body=body)
+        (holder,) = (file for file in container.volume.glob("**/kv/*/values/*") if body in file.read_bytes())
+        with holder.open("r+b") as file:
+            file.seek(file.read().index(body))
+            file.write(b"damage")
+        assert error(store.get_object, Bucket="demo", Key="key") == "ServiceUnavailable"
+        until("the verdict", lambda: json.loads(container.cli("status --json"))["verdict"]["reads"], equals=False)
+        assert container.is_healthy()
+
+
 def test_a_variable_opens_the_console(container):
     assert "must be a port" in finish(container.start(ASHLAR_CONSOLE_PORT="on"), 1)
     with container.running(**KEYS, ASHLAR_CONSOLE_PORT="9001"):

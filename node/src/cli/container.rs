@@ -104,7 +104,7 @@ async fn health() -> anyhow::Result<()> {
     if !is_configured() && volume.join("node-1").exists() {
         ensure!(volume.join(READY_FILE).exists(), "the store is starting");
         ensure!(
-            status.verdict.is_some_and(|verdict| verdict.reads && verdict.writes),
+            status.verdict.is_some_and(|verdict| verdict.serves_reads && verdict.writes),
             "the store cannot read or write; see `ashlar status`"
         );
     }

@@ -3,7 +3,7 @@
 use ashlar_admin::{
     running::Running,
     stopping::{MayStop, may_stop},
-    verdict::{Outage, Verdict, verdict},
+    verdict::{Verdict, verdict},
 };
 use ashlar_placement::Phase;
 use ashlar_runtime::sync::lock;
@@ -81,9 +81,7 @@ impl backend::Health for NodeHealth {
             Question::Cluster => cluster(&verdict(running)),
             Question::ClusterRead => {
                 let verdict = verdict(running);
-                // Not `reads`: one lost object must not take every node out of a load balancer.
-                let is_well = verdict.outage.is_none_or(Outage::affects_only_writes);
-                Check { is_well, reason: verdict.line.clone() }
+                Check { is_well: verdict.serves_reads(), reason: verdict.line }
             }
             Question::ClusterWithoutThisNode => without_this_node(running),
         };
