@@ -78,7 +78,7 @@ pub struct Verdict {
 }
 
 impl Verdict {
-    /// Whether reads work, apart from single lost objects. Health checks use this: no restart brings those back.
+    /// Whether reads work, apart from single lost objects. Health checks use this, because a restart cannot repair them.
     pub fn serves_reads(&self) -> bool {
         self.outage.is_none_or(Outage::affects_only_writes)
     }

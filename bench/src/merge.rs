@@ -21,7 +21,7 @@ pub enum MergeError {
     Repeated,
 }
 
-/// One report of all requests together, with rates over the time of the longest run.
+/// Merges the runs into one report. Its rates cover the time of the longest run.
 pub fn merge(reports: &[Report]) -> Result<Report, MergeError> {
     let mut reports = reports.to_vec();
     reports.sort_by_key(|report| report.counts_from_ms);
