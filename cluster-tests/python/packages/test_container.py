@@ -162,12 +162,14 @@ def test_without_variables_it_prints_its_keys_once(container):
 
 
 def test_a_lost_object_does_not_fail_the_health_check(container):
+    def holders():
+        return [file for file in container.volume.glob("**/kv/*/values/*") if body in file.read_bytes()]
+
     body = os.urandom(16_000)
     with container.running(**KEYS, ASHLAR_BUCKET="demo"):
         store = s3(*KEYS.values())
         store.put_object(Bucket="demo", Key="key", Body=body)
-        (holder,) = (file for file in container.volume.glob("**/kv/*/values/*") if body in file.read_bytes())
-        with holder.open("r+b") as file:
+        with until("the value file", holders)[0].open("r+b") as file:
             file.seek(file.read().index(body))
             file.write(b"damage")
         assert error(store.get_object, Bucket="demo", Key="key") == "ServiceUnavailable"
