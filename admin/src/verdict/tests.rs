@@ -497,7 +497,7 @@ fn the_only_voter_without_damaged_small_objects_may_not_stop() {
         seen.damaged_values = damaged.iter().map(|node| (id, NodeId(*node))).collect();
         let is_refused = |node: &u32| match decide(seen.clone(), &[NodeId(*node)], "it") {
             MayStop::No(reason) => reason.contains("small objects of metadata group"),
-            _ => false,
+            MayStop::Yes(_) | MayStop::Perhaps(_) => false,
         };
         Vec::from_iter((1..=3).filter(is_refused))
     };
