@@ -52,12 +52,13 @@ pub fn merge(reports: &[Report]) -> Result<Report, MergeError> {
         }
         merged.machines.extend(report.machines.clone());
         merged.is_cut_short |= report.is_cut_short;
+        let limits = merged.write_limit_after_seconds.into_iter().chain(report.write_limit_after_seconds);
+        merged.write_limit_after_seconds = limits.min_by(f64::total_cmp);
         merged.plan.clients += report.plan.clients;
         merged.plan.rate = merged.plan.rate.zip(report.plan.rate).map(|(a, b)| a + b);
     }
     // Adding the rates would overstate the total: when a run ends early, the others get its share of the store.
     let longest = reports.iter().max_by(|a, b| lasted(a).total_cmp(&lasted(b))).unwrap_or(first);
-    merged.write_limit_after_seconds = longest.write_limit_after_seconds;
     for row in merged.operations.iter_mut().filter(|row| row.requests > 0) {
         row.rate = row.requests as f64 / lasted(longest);
         row.mib_per_second = row.bytes as f64 / 1048576.0 / lasted(longest);
@@ -136,7 +137,9 @@ mod tests {
         let mut stopped = a.clone();
         stopped.operations[0].seconds.truncate(2);
         (stopped.operations[0].requests, stopped.operations[0].rate) = (1200, 600.0);
+        stopped.write_limit_after_seconds = Some(2.0);
         let merged = merge(&[stopped, b.clone()]).unwrap();
+        assert_eq!(merged.write_limit_after_seconds, Some(2.0));
         assert_eq!(at(&merged, 5), at(&b, 4));
         assert!((merged.operations[0].rate - b.operations[0].rate - 20.0).abs() < 1e-9);
 

@@ -17,7 +17,7 @@ pub struct Report {
     pub plan: Plan,
     /// The user stopped the run. Rates are those of the time that it ran.
     pub is_cut_short: bool,
-    /// The run had written all that it may, and ended after so many seconds. Rates are those of that time.
+    /// The seconds after which the run ended at its write limit; in a merged report, the first run to do so.
     #[serde(default)]
     pub write_limit_after_seconds: Option<f64>,
     pub operations: Vec<Row>,

@@ -71,7 +71,7 @@ pub fn table(report: &Report) -> String {
     if let Some(seconds) = report.write_limit_after_seconds {
         let _ = writeln!(
             text,
-            "The run reached its write limit after {seconds:.1} s: the rates cover only that period."
+            "The write limit was reached after {seconds:.1} s: the rates cover only the time with requests."
         );
     }
     if let Some(left) = &report.left {
