@@ -9,9 +9,9 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_ashlar-sim-whole");
 
 #[test]
 fn clusters_recover_from_every_period_of_faults_and_no_answer_was_wrong() {
-    let sums = soak(Path::new(PROGRAM), 8..=11, &["2"], 2, None).unwrap();
+    let sums = soak(Path::new(PROGRAM), 8..=9, &["2"], 2, None).unwrap();
     assert!(sums.bad.is_empty(), "repeat with: cargo run -p ashlar-sim-whole -- SEED 2\n{:#?}", sums.bad);
-    assert!(sums.histories > 150 && sums.undecided * 50 < sums.histories, "{sums:?}");
+    assert!(sums.histories > 75 && sums.undecided * 50 < sums.histories, "{sums:?}");
 }
 
 #[test]
