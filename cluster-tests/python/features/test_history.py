@@ -179,6 +179,7 @@ def test_times_select_changes(cluster, bucket):
     assert list(bucket.contents()) == ["late"]
 
 
+@pytest.mark.release(part="features")
 def test_changes_continue_on_further_pages(cluster, bucket):
     with ThreadPoolExecutor(16) as pool:
         list(pool.map(bucket.put, ["key"] * 1010))
@@ -208,6 +209,7 @@ def test_the_printed_command_undoes_a_rollback(cluster, bucket):
     assert [entry["prefix"] for entry in bucket.audited("RollBack")] == [odd, odd]
 
 
+@pytest.mark.release(part="features")
 def test_a_job_can_be_cancelled_and_survives_a_restart(new_cluster):
     cluster = new_cluster()
     bucket = Bucket(cluster)
@@ -535,6 +537,7 @@ def test_a_quota_of_buckets_bounds_the_deleted_ones(new_cluster):
     until("the refusal", cycle, equals="TooManyBuckets")
 
 
+@pytest.mark.release(part="features")
 def test_a_listing_of_the_past_has_no_empty_page(bucket):
     bucket.put("z")
     alias = bucket.snapshot("create", "old")["alias"]

@@ -298,6 +298,7 @@ def test_objects_that_are_always_throttled_starve_no_others(cluster, minio, rela
     imported(cluster, "status", "stuck", "--wait")
 
 
+@pytest.mark.release(part="transfers")
 def test_the_concurrency_falls_to_what_the_source_allows(cluster, minio, relayed):
     relay, places, refused = relayed(minio, "narrow"), threading.Semaphore(2), []
     put_many(minio.s3, "narrow", map(str, range(200)))

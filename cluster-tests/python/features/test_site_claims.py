@@ -75,6 +75,7 @@ def test_an_undelete_hides_no_write_that_was_on_its_way(sites):
     b.cli("bucket", "compare", "data", "a/data")
 
 
+@pytest.mark.release(part="transfers")
 def test_versions_that_a_restore_brings_back_are_named(sites):
     a, b = sites
     here, there = a.s3(), b.s3()
@@ -121,6 +122,7 @@ def test_no_delete_crosses_once_the_option_is_off(sites):
     assert content(b.s3(), "data", "k") == b"x"
 
 
+@pytest.mark.release(part="transfers")
 def test_an_unreadable_copy_is_not_covered(sites):
     a, b = sites
     here, there, body = a.s3(), b.s3(), bytes(1 << 20)

@@ -156,6 +156,7 @@ def test_a_lost_object_in_history_is_not_listed_as_its_successor(ashlar):
         assert unreadable(cluster) == []
 
 
+@pytest.mark.release(part="features")
 def test_lost_objects_do_not_hold_up_the_repair_of_others(ashlar):
     with Cluster(ashlar) as cluster:
         s3 = cluster.s3()

@@ -38,6 +38,7 @@ def test_only_whole_successful_transfers_are_measured(ashlar, folder, monkeypatc
             curl.transfer(urls, 100, 1)
 
 
+@pytest.mark.release(part="features")
 def test_a_round_in_which_one_store_fails_is_left_out_for_all(ashlar, folder):
     for name in ("curl", "ip", "unshare"):
         tool(name)

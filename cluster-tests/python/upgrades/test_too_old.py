@@ -2,6 +2,7 @@
 
 import json
 
+import pytest
 from harness.cluster import Cluster
 from harness.processes import run
 from harness.releases import LAST_RELEASE, released_build
@@ -13,6 +14,7 @@ def warnings_of_node(cluster, node):
     return [warning["code"] for warning in warnings if warning["fields"] == {"node": str(node)}]
 
 
+@pytest.mark.release(part="upgrade")
 def test_status_names_the_build_as_the_cause_until_it_is_replaced(ashlar, folder):
     with Cluster(ashlar) as cluster:
         cluster.program = str(released_build(folder, LAST_RELEASE))
