@@ -1,8 +1,8 @@
-//! A few seeds of the simulation, each in a fresh process. `seeds.rs` has more.
+//! Seeds of the simulation, each in a fresh process. `ASHLAR_SIM_SEEDS` sets their number.
 
 #![allow(clippy::unwrap_used, reason = "a failed step of a test is its failure")]
 
-use ashlar_sim::soak::Soak;
+use ashlar_sim::soak::{Soak, Verdict};
 use std::ops::RangeInclusive;
 
 fn soak(seeds: RangeInclusive<u64>, minutes: u64) -> Soak {
@@ -10,13 +10,41 @@ fn soak(seeds: RangeInclusive<u64>, minutes: u64) -> Soak {
 }
 
 #[test]
-fn no_seed_has_a_violation() {
-    let soak = soak(1..=4, 3);
-    let (sums, _) = soak.run().unwrap();
-    let repeats: Vec<String> = sums.bad.iter().map(|seed| soak.repeat(*seed)).collect();
-    assert!(repeats.is_empty(), "repeat with: {repeats:#?}\n{sums:?}");
-    assert!(sums.simulated_hours >= 0.2, "{sums:?}");
-    assert!(sums.histories > 120 && sums.undecided * 50 < sums.histories, "{sums:?}");
+fn no_seed_breaks_a_promise_and_together_they_meet_what_matters() {
+    let seeds: u32 = std::env::var("ASHLAR_SIM_SEEDS").map_or(4, |seeds| seeds.parse().unwrap());
+    let soak = soak(1..=seeds.into(), 3);
+    let (sums, lines) = soak.run().unwrap();
+    for line in &lines {
+        let report = line.report.as_ref();
+        assert!(
+            matches!(line.verdict, Verdict::Passed | Verdict::Thin),
+            "seed {} is {:?}: {:?} {:?}\nrepeat it with: {}",
+            line.seed,
+            line.verdict,
+            report.map(|report| &report.violations),
+            line.last_words,
+            soak.repeat(line.seed),
+        );
+    }
+    assert!(sums.simulated_hours >= f64::from(seeds) / 20.0, "{sums:?}");
+    assert!(
+        sums.snapshots_installed > 0
+            && sums.histories > 30 * u64::from(seeds)
+            && sums.undecided * 50 < sums.histories,
+        "{sums:?}"
+    );
+    let met = [
+        "leader_in_minority",
+        "leader_in_majority",
+        "one_way",
+        "killed_in_complete",
+        "leader_crashed",
+        "garbage_while_held",
+        "complete_conflict",
+    ];
+    for what in met {
+        assert!(sums.coverage.contains_key(what), "no run met {what}: {sums:?}");
+    }
 }
 
 #[test]
