@@ -1,7 +1,11 @@
 //! Lists the objects that are unreadable or lack shards, now or without a node.
 
 use crate::{bucket, member, refused, running::Running, verdict::Seen};
-use ashlar_catalog::{Ask, ask, query::Holder, state::DamagedVersion};
+use ashlar_catalog::{
+    Ask, ask,
+    query::Holder,
+    state::{DamagedVersion, DamagedVersions},
+};
 use ashlar_datapath::{CountedChunk, query_error};
 use ashlar_gateway::position::name_of;
 use ashlar_member::{
@@ -45,13 +49,13 @@ pub(crate) async fn damaged(
     };
     page.found.retain(|found| only.as_ref().is_none_or(|only| only.id == found.chunk.bucket));
     let old_copy_chunks = page.found.extract_if(.., |found| found.is_old_copy()).count() as u64;
-    let mut small = unreadable_inline(running, from).await?;
-    small.retain(|version| only.as_ref().is_none_or(|only| only.id == version.bucket));
+    let DamagedVersions { versions: mut small, is_truncated } = unreadable_inline(running, from).await?;
+    small.retain(|_, version| only.as_ref().is_none_or(|only| only.id == version.bucket));
     let names = bucket_names(running, !page.found.is_empty() || !small.is_empty()).await?;
     let (mut objects, mut hidden) = (Vec::new(), Vec::new());
     let number = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
     let voters = running.map.borrow().groups.get(&from.group).map_or(0, |group| group.voters.len());
-    for DamagedVersion { bucket, key, id, is_hidden } in small {
+    for DamagedVersion { bucket, key, id, is_hidden } in small.into_values() {
         let Some(name) = names.get(&bucket) else { continue };
         let list = if is_hidden { &mut hidden } else { &mut objects };
         list.push(wire::DamagedObject {
@@ -87,7 +91,14 @@ pub(crate) async fn damaged(
     let later = groups.into_iter().find(|group| *group > from.group).map(Position::first);
     let next = page.next.filter(|next| only.is_none() || next.group == from.group).or(later);
     let incomplete = next.is_none() && !running.router.end_scan(lease).await;
-    Ok(wire::DamagedObjectsReply { objects, hidden, next: cursor(next, lease), incomplete, old_copy_chunks })
+    Ok(wire::DamagedObjectsReply {
+        objects,
+        hidden,
+        next: cursor(next, lease),
+        incomplete,
+        old_copy_chunks,
+        more_small_objects: is_truncated,
+    })
 }
 
 pub(crate) async fn needing_node(
@@ -120,10 +131,10 @@ pub(crate) async fn needing_node(
 }
 
 /// The small objects that no working voter can read. The first page of their group lists them.
-async fn unreadable_inline(running: &Running, from: Position) -> Result<Vec<DamagedVersion>, Status> {
+async fn unreadable_inline(running: &Running, from: Position) -> Result<DamagedVersions, Status> {
     let group = from.group;
     if from != Position::first(group) || !running.has(Feature::SeparateValues) {
-        return Ok(Vec::new());
+        return Ok(DamagedVersions::default());
     }
     let nodes = Seen::by(running).all_damaged_voters(group);
     let found = running.metadata_node.damaged_on_all(group, &nodes).await;

@@ -80,7 +80,7 @@ mod tests;
 
 pub use self::{
     archive::JOB_RECORD,
-    damaged::DamagedVersion,
+    damaged::{DamagedVersion, DamagedVersions},
     digest::{Marked, TableDigest},
     garbage::NO_PG,
     install::{InstallError, PieceRewriter, is_whole},

@@ -4,6 +4,9 @@ use crate::{Batch, Direction, Failure, KeyRange, KvError, Table};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
+/// The most keys in [`Kv::damaged_values`]. Further damage is recorded when repairs or deletes have made room.
+pub const DAMAGED_VALUES_MAX: usize = 4096;
+
 /// Visits the rows of a scan in order, until it breaks.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 

@@ -2,6 +2,7 @@
 
 use super::{StateError, StateMachine, query::Reader, transfers::Located};
 use crate::tables;
+use ashlar_kv::DAMAGED_VALUES_MAX;
 use ashlar_types::{BucketId, ObjectKey, VersionId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -16,16 +17,24 @@ pub struct DamagedVersion {
     pub is_hidden: bool,
 }
 
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DamagedVersions {
+    /// Keyed by their row of `Inline`.
+    pub versions: BTreeMap<Bytes, DamagedVersion>,
+    /// The store has reached its limit of recorded damage, so there can be more.
+    pub is_truncated: bool,
+}
+
 impl StateMachine {
-    /// The damaged versions that a read or a scrub has found, keyed by their row of `Inline`. The store limits their number.
-    pub fn damaged_versions(&self) -> Result<BTreeMap<Bytes, DamagedVersion>, StateError> {
+    /// The damaged versions that a read or a scrub has found.
+    pub fn damaged_versions(&self) -> Result<DamagedVersions, StateError> {
         let (rows, snapshot) = (self.damaged_values(usize::MAX), self.kv.snapshot()?);
         let reader = Reader::new(self.group, &*snapshot);
-        let mut versions = BTreeMap::new();
+        let (mut versions, is_truncated) = (BTreeMap::new(), rows.len() >= DAMAGED_VALUES_MAX);
         for row in rows {
             versions.extend(reader.version_of_inline(&row)?.map(|version| (row, version)));
         }
-        Ok(versions)
+        Ok(DamagedVersions { versions, is_truncated })
     }
 }
 

@@ -1,6 +1,8 @@
 """Small objects whose value files are damaged."""
 
+import itertools
 import random
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from botocore.exceptions import ClientError
@@ -173,6 +175,30 @@ def test_lost_objects_do_not_hold_up_the_repair_of_others(ashlar):
         wait_for_log(cluster.nodes[0], REPAIRED)
         until("the verdict", lambda: "DANGER: some small objects" in cluster.run("status").stdout)
         until("the list", lambda: {key for _, key, _ in unreadable(cluster)}, equals={f"key-{n}" for n in range(300)})
+
+
+@pytest.mark.release(part="features")
+def test_a_list_that_is_cut_short_says_so_and_continues_after_deletes(ashlar):
+    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+        s3 = cluster.s3()
+        s3.create_bucket(Bucket="small")
+        bodies = {f"key-{number}": random.Random(number).randbytes(600) for number in range(4100)}
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(lambda key: s3.put_object(Bucket="small", Key=key, Body=bodies[key]), bodies))
+        for file in cluster.nodes[0].folder.glob("data/metadata/*/kv/*/values/*"):
+            with file.open("r+b") as values:
+                values.write(bytes(file.stat().st_size))
+        with pytest.raises(ClientError):
+            s3.get_object(Bucket="small", Key="key-0")
+        listed = until("the full list", lambda: unreadable(cluster), accept=lambda found: len(found) == 4096)
+        assert cluster.cli("objects", "--unreadable")["incomplete"]
+        assert "more damaged small objects" in cluster.run("objects", "--unreadable").stderr
+
+        keys = [key for _, key, _ in listed]
+        for batch in itertools.batched(keys, 1000, strict=False):
+            s3.delete_objects(Bucket="small", Delete={"Objects": [{"Key": key} for key in batch]})
+        until("the rest", lambda: {key for _, key, _ in unreadable(cluster)}, equals=bodies.keys() - keys)
+        assert not cluster.cli("objects", "--unreadable")["incomplete"]
 
 
 def test_a_single_node_loses_only_the_damaged_object(ashlar):

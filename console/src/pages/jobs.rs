@@ -97,6 +97,7 @@ pub(super) async fn change(visit: &Visit, verb: &str) -> Result<Reply> {
 pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
     let (degraded, end) = (visit.has("degraded"), visit.client.clock.monotonic() + SEARCH_TIME_MAX);
     let (mut objects, mut after) = (Vec::new(), visit.get("after").to_owned());
+    let mut more_small_objects = false;
     let incomplete = loop {
         let page = visit
             .client
@@ -104,6 +105,7 @@ pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
             .await?;
         objects.extend(page.objects.into_iter().map(|object| (object, false)));
         objects.extend(page.hidden.into_iter().map(|object| (object, true)));
+        more_small_objects |= page.more_small_objects;
         after = page.next;
         if after.is_empty() || objects.len() >= OBJECTS_MIN || visit.client.clock.monotonic() > end {
             break page.incomplete;
@@ -126,7 +128,7 @@ pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
         }
     });
     let empty = match (after.is_empty(), visit.has("after")) {
-        _ if incomplete => "None were found.",
+        _ if incomplete || more_small_objects => "None were found.",
         (true, false) => "There are none.",
         (true, true) => "There are no more.",
         (false, _) => "None so far. The search continues on the next page.",
@@ -137,6 +139,9 @@ pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
         (table)
         @if incomplete {
             p { "Objects can be missing from this list, because keys may have moved between metadata groups meanwhile." }
+        }
+        @if more_small_objects {
+            p { "Objects can be missing from this list, because a metadata group may have more damaged small objects than it can record." }
         }
         (view::next_page(&visit.link("damaged", &["degraded"]), &after))
     };

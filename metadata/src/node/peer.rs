@@ -11,7 +11,7 @@ use crate::raft::{
 use ashlar_catalog::{
     encoding::{decode, encode},
     planted::{Plant, planted},
-    state::{DamagedVersion, Marked},
+    state::{DamagedVersions, Marked},
 };
 use ashlar_placement::ClusterMap;
 use ashlar_rpc::{CallHandler, Caller, Method, Peers, Target};
@@ -22,7 +22,6 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeMap,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -78,7 +77,7 @@ pub(crate) enum Answer {
     LastEntry(LastEntry),
     /// Keys with their values.
     Values(Vec<(Bytes, Bytes)>),
-    Damaged(BTreeMap<Bytes, DamagedVersion>),
+    Damaged(DamagedVersions),
 }
 
 /// What a replica has at the last mark.

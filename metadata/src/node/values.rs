@@ -7,12 +7,12 @@ use super::{
     peer::{Answer, Question, ask, ask_other},
 };
 use crate::raft::replica::Replica;
-use ashlar_catalog::state::DamagedVersion;
+use ashlar_catalog::state::DamagedVersions;
 use ashlar_placement::{ClusterMap, Group};
 use ashlar_runtime::sync::lock;
 use ashlar_types::{GroupId, NodeId};
 use bytes::Bytes;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 /// Their values have at most 4 MiB.
 const KEYS_MAX: usize = 256;
@@ -69,17 +69,19 @@ impl MetadataNode {
         self: &Arc<Self>,
         group: GroupId,
         nodes: &[NodeId],
-    ) -> Result<Vec<DamagedVersion>, NodeId> {
+    ) -> Result<DamagedVersions, NodeId> {
         let map = Arc::clone(&self.map.borrow());
-        let mut common: Option<BTreeMap<Bytes, DamagedVersion>> = None;
+        let mut common: Option<DamagedVersions> = None;
         for node in nodes {
             let answer = ask(self, &map, *node, &Question::Damaged { group }, LIST_LIMIT).await;
-            let Some(Answer::Damaged(mut versions)) = answer else { return Err(*node) };
-            // A lagging replica may call a version visible that is hidden by now, and whose id is its successor's.
-            versions
-                .retain(|row, version| common.as_ref().is_none_or(|common| common.get(row) == Some(version)));
-            common = Some(versions);
+            let Some(Answer::Damaged(mut own)) = answer else { return Err(*node) };
+            if let Some(earlier) = common {
+                // A lagging replica may call a version visible that is hidden by now, and whose id is its successor's.
+                own.versions.retain(|row, version| earlier.versions.get(row) == Some(version));
+                own.is_truncated |= earlier.is_truncated;
+            }
+            common = Some(own);
         }
-        Ok(common.unwrap_or_default().into_values().collect())
+        Ok(common.unwrap_or_default())
     }
 }

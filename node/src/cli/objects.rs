@@ -9,6 +9,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// Interval between progress lines.
 const PROGRESS: Duration = Duration::from_secs(5);
+const KEYS_MOVED: &str = "keys may have moved between metadata groups meanwhile; run the command again";
+const MORE_SMALL_OBJECTS: &str = "a metadata group may have more damaged small objects than it can record; run the command again \
+                                  after the listed ones are deleted or replaced";
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("which").required(true)))]
@@ -38,7 +41,8 @@ impl Objects {
         let (mut shown, mut old_copy_chunks) = (clock.monotonic(), 0);
         let restore = admin.ask(wire::StatusRequest {}).await.ok().and_then(|status| status.verdict?.restore);
         let gap = restore.and_then(|report| gap(&report, bucket));
-        let incomplete = loop {
+        let mut more_small_objects = false;
+        let keys_moved = loop {
             let page = admin.ask(request.clone()).await?;
             let hidden = page.hidden.into_iter().map(|object| (true, object));
             for (is_hidden, object) in page.objects.into_iter().map(|object| (false, object)).chain(hidden) {
@@ -50,6 +54,7 @@ impl Objects {
                 }
             }
             old_copy_chunks += page.old_copy_chunks;
+            more_small_objects |= page.more_small_objects;
             request.after = page.next;
             if request.after.is_empty() || found.len() > limit {
                 break page.incomplete;
@@ -63,13 +68,22 @@ impl Objects {
         let visible = found.keys().take(limit).filter(|(is_hidden, ..)| !is_hidden).count();
         let all: Vec<wire::DamagedObject> = found.into_values().take(limit).collect();
         let (objects, hidden) = all.split_at(visible);
-        if let Some(gap) = &gap {
-            eprintln!("warning: objects can be missing from this list, because {gap}");
-        }
+        let causes = [
+            gap.as_deref(),
+            keys_moved.then_some(KEYS_MOVED),
+            more_small_objects.then_some(MORE_SMALL_OBJECTS),
+        ];
+        let incomplete = causes.iter().any(Option::is_some);
+        let warn = || {
+            for cause in causes.iter().flatten() {
+                eprintln!("warning: objects can be missing from this list, because {cause}");
+            }
+        };
         if admin.json {
+            warn();
             return print_json(&json!({
                 "objects": objects, "hidden": hidden,
-                "more": more, "incomplete": incomplete || gap.is_some(), "old_copy_chunks": old_copy_chunks
+                "more": more, "incomplete": incomplete, "old_copy_chunks": old_copy_chunks
             }));
         }
         print(objects, hidden);
@@ -86,15 +100,10 @@ impl Objects {
                  metadata backups from before a re-striping or transition need them"
             );
         }
-        if incomplete {
-            eprintln!(
-                "warning: objects can be missing from this list, because keys may have moved between metadata groups \
-                 meanwhile; run the command again"
-            );
-        }
+        warn();
         if more {
             eprintln!("there are more; raise --limit, or name a bucket");
-        } else if all.is_empty() && !incomplete && gap.is_none() {
+        } else if all.is_empty() && !incomplete {
             println!(
                 "no object is known to be {state}; `ashlar drive verify` finds damage that no read has met yet"
             );

@@ -5,7 +5,7 @@
 
 use super::{Inline, SEPARATED, pointer_in};
 use crate::{
-    Direction, KeyRange, KvError, Table,
+    DAMAGED_VALUES_MAX, Direction, KeyRange, KvError, Table,
     fjall::values::{Pointer, Record},
     row_digest,
 };
@@ -13,8 +13,6 @@ use ashlar_runtime::sync::lock;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Further damage is recorded when repairs have made room.
-const DAMAGED_ROWS_MAX: usize = 4096;
 /// The rows that one step of a search reads.
 const SEARCHED_ROWS: usize = 4096;
 
@@ -36,7 +34,7 @@ impl Inline {
             let is_live = self.pointer(key)? == Some(pointer);
             let mut damage = lock(&self.damage);
             if is_live
-                && damage.rows.len() < DAMAGED_ROWS_MAX
+                && damage.rows.len() < DAMAGED_VALUES_MAX
                 && damage.rows.insert(pointer, Bytes::copy_from_slice(key)).is_none()
             {
                 tracing::error!(row = %key.escape_ascii(), %error, "cannot read a small object");
@@ -81,7 +79,7 @@ impl Inline {
 
     /// Whether a search could record what it finds.
     pub(in crate::fjall) fn can_record_damage(&self) -> bool {
-        lock(&self.damage).rows.len() < DAMAGED_ROWS_MAX
+        lock(&self.damage).rows.len() < DAMAGED_VALUES_MAX
     }
 
     /// Reads those of the next rows that point into `file`. Returns the readable ones, and the key at which to continue.
