@@ -4,11 +4,11 @@ use crate::{Batch, Direction, Failure, KeyRange, KvError, Table};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 
-/// The most keys in [`Kv::damaged_values`]. Further damage is recorded when repairs or deletes have made room.
-pub const DAMAGED_VALUES_MAX: usize = 4096;
-
 /// Visits the rows of a scan in order, until it breaks.
 pub type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
+
+/// The same with the [`row_digest`] in place of the value.
+pub type DigestVisit<'a> = dyn FnMut(&[u8], [u8; 32]) -> ControlFlow<()> + 'a;
 
 /// The digest of a row. Replicas compare the sums of these.
 pub fn row_digest(table: Table, key: &[u8], value: &[u8]) -> [u8; 32] {
@@ -42,6 +42,36 @@ pub trait KvRead: Send + Sync {
         self.scan(table, range, Direction::Forward, visit)?;
         Ok(None)
     }
+
+    /// A forward scan that reads and hashes each row. A damaged value of `Inline` does not end it: the store records the
+    /// damage, and gives the digest that the row should have.
+    fn scan_digests(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        visit: &mut DigestVisit<'_>,
+    ) -> Result<(), KvError> {
+        hash_rows(self, table, range, visit)
+    }
+
+    /// The [`row_digest`] of a row of `Inline`, if the store knows it without reading the value.
+    fn inline_digest(&self, _key: &[u8]) -> Result<Option<[u8; 32]>, KvError> {
+        Ok(None)
+    }
+
+    /// The length of a value of `Inline`, even of a damaged one.
+    fn inline_len(&self, key: &[u8]) -> Result<Option<usize>, KvError> {
+        Ok(self.get(Table::Inline, key)?.map(|value| value.len()))
+    }
+}
+
+pub(crate) fn hash_rows(
+    view: &(impl KvRead + ?Sized),
+    table: Table,
+    range: &KeyRange,
+    visit: &mut DigestVisit<'_>,
+) -> Result<(), KvError> {
+    view.scan(table, range, Direction::Forward, &mut |key, value| visit(key, row_digest(table, key, value)))
 }
 
 /// An engine. Reads see everything written.
@@ -66,11 +96,6 @@ pub trait Kv: KvRead {
         self.snapshot()
     }
 
-    /// The [`row_digest`] of a row of `Inline`, if the store knows it without reading the value.
-    fn inline_digest(&self, _key: &[u8]) -> Result<Option<[u8; 32]>, KvError> {
-        Ok(None)
-    }
-
     /// The size of the files and of the rows that wait to be written to them. The default suits an engine without
     /// files.
     fn stored_bytes(&self) -> u64 {
@@ -93,6 +118,11 @@ pub trait Kv: KvRead {
         Vec::new()
     }
 
+    /// Whether [`Self::damaged_values`] can lack some, because a damaged file is not fully searched yet.
+    fn is_searching_damage(&self) -> bool {
+        false
+    }
+
     /// Replaces such a value by a copy. Returns `false`, and changes nothing, if the copy differs from the original.
     fn repair_value(&self, _key: &[u8], _value: &[u8]) -> Result<bool, KvError> {
         Ok(false)
@@ -102,6 +132,11 @@ pub trait Kv: KvRead {
     /// move in the background, until the store is closed or replaced. The default suits an engine without files.
     fn separate_values(&self) -> Result<(), KvError> {
         Ok(())
+    }
+
+    /// Whether [`Self::separate_values`] has taken effect, so that single values can be damaged. Does not block.
+    fn separates_values(&self) -> bool {
+        false
     }
 
     /// An empty store that replaces this one on `commit`. If it is dropped instead, nothing changes.

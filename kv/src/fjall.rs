@@ -36,7 +36,10 @@ mod worker;
 use self::{
     failure::FailureState, generation::Generation, memory::Shared, pins::Pin, rows::Version, worker::Worker,
 };
-use super::{Batch, Direction, Failure, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit};
+use super::{
+    Batch, DigestVisit, Direction, Failure, KeyRange, Kv, KvError, KvRead, KvReplacement, Table, Visit,
+    engine::hash_rows,
+};
 use ashlar_runtime::sync::{self, Arc, Mutex, RwLock, lock};
 use bytes::Bytes;
 use fjall::Snapshot;
@@ -275,6 +278,19 @@ impl KvRead for FjallSnapshot {
     ) -> Result<Option<Bytes>, KvError> {
         self.generation.scan_bounded(&self.view, table, range, patience, visit)
     }
+
+    fn scan_digests(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        visit: &mut DigestVisit<'_>,
+    ) -> Result<(), KvError> {
+        if table != Table::Inline {
+            return hash_rows(self, table, range, visit);
+        }
+        self.generation.check()?;
+        self.generation.settle_read(self.generation.inline().scan_digests(&self.view, range, visit))
+    }
 }
 
 impl KvRead for FjallKv {
@@ -301,6 +317,30 @@ impl KvRead for FjallKv {
     ) -> Result<Option<Bytes>, KvError> {
         self.snapshot()?.scan_bounded(table, range, patience, visit)
     }
+
+    fn scan_digests(
+        &self,
+        table: Table,
+        range: &KeyRange,
+        visit: &mut DigestVisit<'_>,
+    ) -> Result<(), KvError> {
+        self.snapshot()?.scan_digests(table, range, visit)
+    }
+
+    fn inline_digest(&self, key: &[u8]) -> Result<Option<[u8; 32]>, KvError> {
+        let generation = self.generation();
+        generation.check()?;
+        generation.settle_read(generation.inline().digest(key))
+    }
+
+    fn inline_len(&self, key: &[u8]) -> Result<Option<usize>, KvError> {
+        let generation = self.generation();
+        generation.check()?;
+        match generation.settle_read(generation.inline().pointer(key))? {
+            Some(pointer) => Ok(Some(pointer.value_len(key))),
+            None => Ok(self.get(Table::Inline, key)?.map(|value| value.len())),
+        }
+    }
 }
 
 impl Kv for FjallKv {
@@ -323,6 +363,10 @@ impl Kv for FjallKv {
             None => *worker = Some(Worker::start(Arc::clone(&self.generation))?),
         }
         Ok(())
+    }
+
+    fn separates_values(&self) -> bool {
+        self.generation().separates()
     }
 
     fn persist(&self) -> Result<(), KvError> {
@@ -352,16 +396,14 @@ impl Kv for FjallKv {
         self.generation().inline().damaged_keys(limit)
     }
 
+    fn is_searching_damage(&self) -> bool {
+        self.generation().inline().is_searching()
+    }
+
     fn repair_value(&self, key: &[u8], value: &[u8]) -> Result<bool, KvError> {
         let generation = self.generation();
         generation.make_room()?;
         generation.settle(generation.inline().repair(key, value))
-    }
-
-    fn inline_digest(&self, key: &[u8]) -> Result<Option<[u8; 32]>, KvError> {
-        let generation = self.generation();
-        generation.check()?;
-        generation.settle_read(generation.inline().digest(key))
     }
 
     fn stored_bytes(&self) -> u64 {

@@ -29,7 +29,7 @@ mod contract;
 pub use self::{
     batch::{Batch, Change},
     cursor::{Cursor, Step},
-    engine::{DAMAGED_VALUES_MAX, Kv, KvRead, KvReplacement, Visit, row_digest},
+    engine::{DigestVisit, Kv, KvRead, KvReplacement, Visit, row_digest},
     error::{Failure, KvError},
     fjall::{FjallKv, FjallMemory, FjallOptions},
     memory::MemKv,

@@ -1,8 +1,16 @@
-//! The versions whose inline bytes this replica cannot read.
+//! The versions whose inline bytes this replica cannot read, and the entries that would need those bytes.
 
-use super::{StateError, StateMachine, query::Reader, transfers::Located};
-use crate::tables;
-use ashlar_kv::DAMAGED_VALUES_MAX;
+use super::{
+    Cached, StateError, StateMachine, apply::Apply, arrival::origin, overlay::Overlay, query::Reader,
+    recent::Recent, transfers::Located,
+};
+use crate::{
+    command::{Command, ContentWrite, Entry, PartitionCommand},
+    replication::ReplicationCommand,
+    tables,
+};
+use ashlar_kv::KvError;
+use ashlar_runtime::sync::Mutex;
 use ashlar_types::{BucketId, ObjectKey, VersionId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -21,21 +29,66 @@ pub struct DamagedVersion {
 pub struct DamagedVersions {
     /// Keyed by their row of `Inline`.
     pub versions: BTreeMap<Bytes, DamagedVersion>,
-    /// The store has reached its limit of recorded damage, so there can be more.
+    /// The search of damaged files has not ended, so there can be more.
     pub is_truncated: bool,
 }
 
 impl StateMachine {
     /// The damaged versions that a read or a scrub has found.
     pub fn damaged_versions(&self) -> Result<DamagedVersions, StateError> {
+        let is_truncated = self.kv.is_searching_damage();
         let (rows, snapshot) = (self.damaged_values(usize::MAX), self.kv.snapshot()?);
         let reader = Reader::new(self.group, &*snapshot);
-        let (mut versions, is_truncated) = (BTreeMap::new(), rows.len() >= DAMAGED_VALUES_MAX);
+        let mut versions = BTreeMap::new();
         for row in rows {
+            // A read error can be temporary, and the operator deletes what is listed.
+            if let Some(value) = self.value_for_repair(&row)
+                && self.repair_value(&row, &value)?
+            {
+                continue;
+            }
             versions.extend(reader.version_of_inline(&row)?.map(|version| (row, version)));
         }
         Ok(DamagedVersions { versions, is_truncated })
     }
+
+    /// Whether the command should pass [`Self::would_read_damage`] before it is proposed.
+    pub fn may_read_damage(&self, command: &Command) -> bool {
+        let Command::Partition(command) = command else { return false };
+        self.kv.separates_values() && (may_move_versions(command) || self.failure().is_some())
+    }
+
+    /// Whether applying the entry now would read a damaged value, which stops the replica. Writes nothing.
+    pub fn would_read_damage(&self, entry: &Entry) -> bool {
+        let applied = self.kv.snapshot().map_err(StateError::from).and_then(|tables| {
+            let (cached, gaps) = (Cached::read(self.group, &*tables)?, Mutex::default());
+            Apply::new(self.group, Overlay::new(&*tables, &gaps), &cached, &mut Recent::default())
+                .entry(entry)
+        });
+        matches!(applied, Err(StateError::Kv(KvError::DamagedValues { .. })))
+    }
+}
+
+/// A replica or an imported version that arrives late moves newer versions to other rows, and reads their values for that.
+fn may_move_versions(command: &PartitionCommand) -> bool {
+    let command = command.without_cause();
+    if let PartitionCommand::PutVersion(put) = command {
+        return origin(&put.metadata).is_some();
+    }
+    if let PartitionCommand::CrowdedWrite(crowded) = command {
+        return matches!(&crowded.write, ContentWrite::PutVersion(put) if origin(&put.metadata).is_some());
+    }
+    // Only the upload's record says whether it is a replica.
+    matches!(
+        command,
+        PartitionCommand::CompleteUpload(_)
+            | PartitionCommand::Replication {
+                command: ReplicationCommand::Offer(_)
+                    | ReplicationCommand::Arrive(..)
+                    | ReplicationCommand::Import(_),
+                ..
+            }
+    )
 }
 
 impl Reader<'_> {

@@ -7,7 +7,7 @@ use super::{
     gaps::{Gaps, REMOVED_MIN, successor},
 };
 use crate::encoding::{Row, encode_row};
-use ashlar_kv::{Batch, Change, Direction, KeyRange, Kv, KvError, KvRead, Table, Visit, row_digest};
+use ashlar_kv::{Batch, Change, Direction, KeyRange, KvError, KvRead, Table, Visit, row_digest};
 use ashlar_runtime::sync::{Mutex, lock, unpoisoned};
 use bytes::Bytes;
 use std::{
@@ -18,7 +18,7 @@ use std::{
 };
 
 pub(super) struct Overlay<'a> {
-    below: &'a dyn Kv,
+    below: &'a dyn KvRead,
     changes: Rows,
     /// Rows below that were asked for: entries of one batch ask for the same ones, and each changed row is asked for
     /// once more in the end.
@@ -30,7 +30,7 @@ pub(super) struct Overlay<'a> {
 type Rows = BTreeMap<Table, BTreeMap<Bytes, Option<Bytes>>>;
 
 impl<'a> Overlay<'a> {
-    pub(super) fn new(below: &'a dyn Kv, gaps: &'a Mutex<Gaps>) -> Self {
+    pub(super) fn new(below: &'a dyn KvRead, gaps: &'a Mutex<Gaps>) -> Self {
         Self { below, changes: Rows::new(), read: Mutex::default(), gaps }
     }
 
@@ -78,7 +78,7 @@ impl<'a> Overlay<'a> {
         let (mut batch, mut digests) = (Batch::default(), below.clone());
         for (table, key, new) in self.changed() {
             if let (Table::Inline, Some(value)) = (table, new)
-                && self.get_below(table, key)?.is_none()
+                && !self.has_inline_below(key)?
             {
                 let digest = row_digest(table, key, value);
                 digests.add_digest(table, digest);
@@ -99,12 +99,12 @@ impl<'a> Overlay<'a> {
         key: &[u8],
         new: &Option<Bytes>,
     ) -> Result<bool, KvError> {
-        // This saves a read from the disk, and lets a damaged object be deleted.
+        // This saves a read from the disk, and lets a damaged object be deleted, even if the batch then reuses its row.
         if table == Table::Inline
-            && new.is_none()
             && let Some(digest) = self.below.inline_digest(key)?
         {
             digests.subtract_digest(table, digest);
+            new.iter().for_each(|new| digests.add(table, key, new));
             return Ok(true);
         }
         let old = self.get_below(table, key)?;
@@ -117,6 +117,11 @@ impl<'a> Overlay<'a> {
 
     fn changed(&self) -> impl Iterator<Item = (Table, &Bytes, &Option<Bytes>)> {
         self.changes.iter().flat_map(|(table, rows)| rows.iter().map(|(key, new)| (*table, key, new)))
+    }
+
+    fn has_inline_below(&self, key: &[u8]) -> Result<bool, KvError> {
+        let known = lock(&self.read).get(&Table::Inline).and_then(|rows| rows.get(key)).map(Option::is_some);
+        known.map_or_else(|| Ok(self.below.inline_len(key)?.is_some()), Ok)
     }
 
     fn get_below(&self, table: Table, key: &[u8]) -> Result<Option<Bytes>, KvError> {
@@ -150,6 +155,13 @@ impl KvRead for Overlay<'_> {
             return self.scan_versions(range, visit);
         }
         self.merge(table, range, direction, &mut |key, value, _| visit(key, value)).map(|_| ())
+    }
+
+    fn inline_len(&self, key: &[u8]) -> Result<Option<usize>, KvError> {
+        match self.changes.get(&Table::Inline).and_then(|rows| rows.get(key)) {
+            Some(value) => Ok(value.as_ref().map(Bytes::len)),
+            None => self.below.inline_len(key),
+        }
     }
 }
 
@@ -257,7 +269,7 @@ impl Overlay<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ashlar_kv::MemKv;
+    use ashlar_kv::{Kv, MemKv};
     use proptest::prelude::*;
 
     fn key() -> impl Strategy<Value = Vec<u8>> {

@@ -13,7 +13,7 @@ use crate::{
     planted::{Plant, planted},
     tables,
 };
-use ashlar_kv::{Batch, Change, Direction, KeyRange, Kv, KvError, KvRead, Table, row_digest};
+use ashlar_kv::{Batch, Change, KeyRange, Kv, KvError, KvRead, Table, row_digest};
 use ashlar_runtime::sync::{Arc, Mutex, lock};
 use std::ops::ControlFlow;
 
@@ -147,20 +147,17 @@ fn add_up(
     let mut found = Digests::default();
     while let Some((table, from)) = cursor.clone().filter(|_| left > 0) {
         cursor = next_table(table);
-        snapshot.scan(
-            table,
-            &KeyRange { from: from.to_vec(), to: None },
-            Direction::Forward,
-            &mut |key, value| {
-                found.add(table, key, value);
-                left -= 1;
-                if left > 0 {
-                    return ControlFlow::Continue(());
-                }
-                cursor = Some(place_after(table, key));
-                ControlFlow::Break(())
-            },
-        )?;
+        snapshot.scan_digests(table, &KeyRange { from: from.to_vec(), to: None }, &mut |key, digest| {
+            if counts(table, key) {
+                found.add_digest(table, digest);
+            }
+            left -= 1;
+            if left > 0 {
+                return ControlFlow::Continue(());
+            }
+            cursor = Some(place_after(table, key));
+            ControlFlow::Break(())
+        })?;
     }
     Ok((found, cursor))
 }

@@ -21,7 +21,7 @@ use super::{
     keys::{self, BOUNDARY, PLAIN, SEPARATED, USAGE},
     values::{Pointer, Tail},
 };
-use crate::{Batch, Change, Direction, KeyRange, KvError, Table, Visit, row_digest};
+use crate::{Batch, Change, DigestVisit, Direction, KeyRange, KvError, Table, Visit, row_digest};
 use ashlar_runtime::sync::{
     Arc, Mutex,
     atomic::{AtomicU64, Ordering},
@@ -167,7 +167,7 @@ impl Inline {
         let in_use = files.iter().filter(|(_, usage)| usage.live_bytes > 0);
         let lens = in_use.map(|(file, usage)| (*file, usage.len)).collect();
         let short = buffers.values.recover(buffers.keyspace.path(), &lens)?;
-        let damage = Mutex::new(damage::Damage { rows: BTreeMap::new(), files: BTreeSet::new(), short });
+        let damage = Mutex::new(damage::Damage::at_opening(short));
         let boundary = Boundary::read(&buffers, &view)?;
         let migrated_at = AtomicU64::new(if boundary == Boundary::End { 0 } else { u64::MAX });
         let tail = Tail::new(files.keys().next_back().map_or(0, |last| last + 1));
@@ -248,14 +248,14 @@ impl Inline {
     }
 
     /// The current pointer of a separated row, if it has one.
-    fn pointer(&self, key: &[u8]) -> Result<Option<Pointer>, KvError> {
+    pub(super) fn pointer(&self, key: &[u8]) -> Result<Option<Pointer>, KvError> {
         Ok(self.buffers.keyspace.get(keys::prefixed(SEPARATED, key))?.as_ref().and_then(pointer_in))
     }
 
     /// The current digest of a row whose value is in a file.
     pub(super) fn digest(&self, key: &[u8]) -> Result<Option<[u8; 32]>, KvError> {
         let stored = self.buffers.keyspace.get(keys::prefixed(SEPARATED, key))?;
-        Ok(stored.and_then(|stored| stored.strip_prefix(&[POINTER])?.last_chunk().copied()))
+        Ok(stored.as_ref().and_then(digest_in))
     }
 
     fn boundary(&self, view: &Snapshot) -> Result<Boundary, KvError> {
@@ -285,6 +285,35 @@ impl Inline {
         direction: Direction,
         visit: &mut Visit<'_>,
     ) -> Result<(), KvError> {
+        self.scan_stored(view, range, direction, |prefix, key, stored| {
+            Ok(visit(key, &self.value(prefix, key, stored)?))
+        })
+    }
+
+    /// See [`crate::KvRead::scan_digests`].
+    pub(super) fn scan_digests(
+        &self,
+        view: &Snapshot,
+        range: &KeyRange,
+        visit: &mut DigestVisit<'_>,
+    ) -> Result<(), KvError> {
+        self.scan_stored(view, range, Direction::Forward, |prefix, key, stored| {
+            let digest = match self.value(prefix, key, stored) {
+                Err(error @ KvError::DamagedValues { .. }) => digest_in(stored).ok_or(error)?,
+                value => row_digest(Table::Inline, key, &value?),
+            };
+            Ok(visit(key, digest))
+        })
+    }
+
+    /// Visits the first byte of each stored key, the key, and the stored value.
+    fn scan_stored(
+        &self,
+        view: &Snapshot,
+        range: &KeyRange,
+        direction: Direction,
+        mut visit: impl FnMut(u8, &[u8], &UserValue) -> Result<ControlFlow<()>, KvError>,
+    ) -> Result<(), KvError> {
         let mut parts = self.boundary(view)?.split(range);
         if direction == Direction::Backward {
             parts.reverse();
@@ -297,7 +326,7 @@ impl Inline {
                 let later = next.iter().skip(1).filter_map(|(_, stored)| pointer_in(stored));
                 later.for_each(|pointer| self.buffers.values.prefetch(pointer));
                 for (key, stored) in &next {
-                    if visit(&key[1..], &self.value(prefix, &key[1..], stored)?) == ControlFlow::Break(()) {
+                    if visit(prefix, &key[1..], stored)?.is_break() {
                         return Ok(());
                     }
                 }
@@ -305,6 +334,10 @@ impl Inline {
         }
         Ok(())
     }
+}
+
+fn digest_in(stored: &UserValue) -> Option<[u8; 32]> {
+    stored.strip_prefix(&[POINTER])?.last_chunk().copied()
 }
 
 fn pointer_in(stored: &UserValue) -> Option<Pointer> {

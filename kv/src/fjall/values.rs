@@ -50,6 +50,10 @@ impl Pointer {
         self.offset + u64::from(self.len)
     }
 
+    pub(super) fn value_len(self, key: &[u8]) -> usize {
+        (self.len as usize).saturating_sub(HEADER_LEN + key.len())
+    }
+
     /// The seed makes a record invalid at any other location.
     fn checksum(self, body: &[u8]) -> [u8; CHECKSUM_LEN] {
         xxh3_64_with_seed(body, self.file.rotate_left(32) ^ self.offset).to_le_bytes()

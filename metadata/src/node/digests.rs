@@ -347,7 +347,12 @@ async fn rescan_one(node: &Weak<MetadataNode>, replica: &Replica, settings: Dige
                 scan = Some(going_on);
                 clock.sleep(settings.rescan_pause).await;
             }
-            Ok(Ok((_, RescanStep::Sound))) | Err(_) => return,
+            Ok(Ok((_, RescanStep::Sound))) => {
+                // A lost small object raises the alert again after each scrub.
+                replica.metrics().digest_mismatches.increment(replica.has_damaged_tables().into());
+                return;
+            }
+            Err(_) => return,
             Ok(Ok((_, RescanStep::Differs(tables)))) => {
                 tracing::error!(
                     group = %replica.group,

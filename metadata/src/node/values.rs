@@ -35,6 +35,7 @@ pub(super) async fn repair(node: &MetadataNode, map: &ClusterMap, group: &Group,
                 rows.iter().filter(|(key, value)| matches!(state.repair_value(key, value), Ok(true))).count()
             });
             if let Ok(objects @ 1..) = repairing.await {
+                replica.metrics().digest_mismatches.increment(1);
                 let (group, from) = (replica.group, other.node);
                 tracing::warn!(%group, %from, objects, "repaired damaged small objects; check the metadata disk");
             }

@@ -10,8 +10,8 @@ use std::{collections::BTreeMap, time::Duration};
 /// Interval between progress lines.
 const PROGRESS: Duration = Duration::from_secs(5);
 const KEYS_MOVED: &str = "keys may have moved between metadata groups meanwhile; run the command again";
-const MORE_SMALL_OBJECTS: &str = "a metadata group may have more damaged small objects than it can record; run the command again \
-                                  after the listed ones are deleted or replaced";
+const MORE_SMALL_OBJECTS: &str = "the search for damaged small objects has not ended; run the command again. The search \
+                                  pauses at 4,096 objects of any buckets in a metadata group, until they are deleted or purged";
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("which").required(true)))]
@@ -105,7 +105,7 @@ impl Objects {
             eprintln!("there are more; raise --limit, or name a bucket");
         } else if all.is_empty() && !incomplete {
             println!(
-                "no object is known to be {state}; `ashlar drive verify` finds damage that no read has met yet"
+                "no object is known to be {state}; `ashlar drive verify` finds damaged shards that no read has met yet"
             );
         }
         Ok(())

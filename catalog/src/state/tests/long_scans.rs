@@ -3,7 +3,7 @@
 use super::fixture::{Dump, GROUP, dump};
 use crate::{
     encoding::encode_row,
-    state::{RescanStep, Spill, StateError, StateMachine, StateSnapshot, digest},
+    state::{RescanStep, Spill, StateError, StateMachine, StateSnapshot, digest, overlay::Overlay},
     tables,
 };
 use ashlar_kv::{Batch, FjallMemory, FjallOptions, Kv, MemKv, Table};
@@ -153,6 +153,32 @@ fn a_damaged_value_is_removed_beside_a_snapshot() {
     (0..40).for_each(|key| batch.remove(Table::Inline, vec![key]));
     state.write(batch).unwrap();
     assert!(read(snapshot, || ()).is_err());
+}
+
+#[test]
+fn one_batch_removes_a_damaged_value_and_reuses_its_row() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = with_value_file(&dir);
+    let before = digest::stored(&*state.kv).unwrap();
+    std::fs::write(dir.path().join("1/values/0"), "").unwrap();
+    let gaps = Default::default();
+    let mut overlay = Overlay::new(&*state.kv, &gaps);
+    for key in 0..40 {
+        overlay.remove(Table::Inline, vec![key]);
+        overlay.put(Table::Inline, vec![key], vec![key; 1000]);
+    }
+    let (batch, after) = overlay.into_batch(&before).unwrap();
+    state.write(batch).unwrap();
+    assert_eq!(after, digest::Digests::of_all(&*state.kv).unwrap());
+}
+
+#[test]
+fn a_scrub_continues_past_damaged_values_and_records_all_of_them() {
+    let dir = tempfile::tempdir().unwrap();
+    let state = with_value_file(&dir);
+    ashlar_runtime::RealDisk.unlink(&dir.path().join("1/values/0")).unwrap();
+    assert_eq!(state.rescan().step(1000).unwrap(), RescanStep::Sound);
+    assert_eq!(state.damaged_values(100).len(), 40);
 }
 
 #[test]

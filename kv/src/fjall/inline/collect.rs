@@ -49,7 +49,7 @@ impl Inline {
                 staged.changed_files.insert(*file);
                 let mut damage = lock(&self.damage);
                 damage.files.remove(file);
-                damage.short.remove(file);
+                damage.is_partial &= !damage.files.is_empty();
             }
             Ok(())
         })?;

@@ -5,7 +5,7 @@
 
 use super::{Inline, SEPARATED, pointer_in};
 use crate::{
-    DAMAGED_VALUES_MAX, Direction, KeyRange, KvError, Table,
+    Direction, KeyRange, KvError, Table,
     fjall::values::{Pointer, Record},
     row_digest,
 };
@@ -13,6 +13,8 @@ use ashlar_runtime::sync::lock;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Further damage is recorded when repairs or deletes have made room.
+const DAMAGED_ROWS_MAX: usize = 4096;
 /// The rows that one step of a search reads.
 const SEARCHED_ROWS: usize = 4096;
 
@@ -21,8 +23,14 @@ pub(super) struct Damage {
     pub(super) rows: BTreeMap<Pointer, Bytes>,
     /// Files with damage. They are emptied however little garbage they have, which verifies their other records.
     pub(super) files: BTreeSet<u64>,
-    /// The same for files that were missing or too short at opening. Their lost rows may not be in `rows` yet.
-    pub(super) short: BTreeSet<u64>,
+    /// Those files may have damaged rows even if `rows` is empty: one was missing or too short at opening, or `rows` was full.
+    pub(super) is_partial: bool,
+}
+
+impl Damage {
+    pub(super) fn at_opening(short_files: BTreeSet<u64>) -> Self {
+        Self { rows: BTreeMap::new(), is_partial: !short_files.is_empty(), files: short_files }
+    }
 }
 
 impl Inline {
@@ -31,13 +39,14 @@ impl Inline {
         let read = self.buffers.values.read(pointer, key);
         if let Err(error @ KvError::DamagedValues { .. }) = &read {
             let mut writer = lock(&self.writer);
-            let is_live = self.pointer(key)? == Some(pointer);
-            let mut damage = lock(&self.damage);
-            if is_live
-                && damage.rows.len() < DAMAGED_VALUES_MAX
-                && damage.rows.insert(pointer, Bytes::copy_from_slice(key)).is_none()
-            {
-                tracing::error!(row = %key.escape_ascii(), %error, "cannot read a small object");
+            if self.pointer(key)? == Some(pointer) {
+                let mut damage = lock(&self.damage);
+                if damage.rows.len() < DAMAGED_ROWS_MAX
+                    && damage.rows.insert(pointer, Bytes::copy_from_slice(key)).is_none()
+                {
+                    tracing::error!(row = %key.escape_ascii(), %error, "cannot read a small object");
+                }
+                damage.is_partial |= damage.rows.len() == DAMAGED_ROWS_MAX;
                 damage.files.insert(pointer.file);
                 if pointer.file == writer.tail.number {
                     writer.end_file();
@@ -52,13 +61,20 @@ impl Inline {
     }
 
     pub(in crate::fjall) fn is_damaged(&self, file: u64) -> bool {
-        let damage = lock(&self.damage);
-        damage.files.contains(&file) || damage.short.contains(&file)
+        lock(&self.damage).files.contains(&file)
     }
 
     pub(in crate::fjall) fn has_damage(&self) -> bool {
         let damage = lock(&self.damage);
-        !damage.rows.is_empty() || !damage.short.is_empty()
+        !damage.rows.is_empty() || damage.is_partial
+    }
+
+    /// Whether a damaged file has live records that are neither recorded as damaged nor copied to another file yet.
+    pub(in crate::fjall) fn is_searching(&self) -> bool {
+        let (writer, damage) = (lock(&self.writer), lock(&self.damage));
+        let usages = damage.files.iter().filter_map(|file| writer.files.get(file));
+        let live_bytes: u64 = usages.map(|usage| usage.live_bytes).sum();
+        live_bytes > damage.rows.keys().map(|pointer| u64::from(pointer.len)).sum()
     }
 
     /// Stores a value again if it has the digest of its row. Returns whether it has.
@@ -79,7 +95,7 @@ impl Inline {
 
     /// Whether a search could record what it finds.
     pub(in crate::fjall) fn can_record_damage(&self) -> bool {
-        lock(&self.damage).rows.len() < DAMAGED_VALUES_MAX
+        lock(&self.damage).rows.len() < DAMAGED_ROWS_MAX
     }
 
     /// Reads those of the next rows that point into `file`. Returns the readable ones, and the key at which to continue.

@@ -261,7 +261,8 @@ fn one_read_finds_all_damage_of_a_file_and_only_the_right_bytes_repair_it() {
     let mut store = Store::separated();
     [0, 7, 63].into_iter().for_each(|record| store.flip("values/1", record * (4096 + 16) + 100));
     store.kv.get(Table::Inline, &[0, 71]).unwrap_err();
-    assert!((0..10_000).any(|_| !store.step(BUSY)));
+    assert!(store.kv.is_searching_damage());
+    assert!((0..10_000).any(|_| !store.step(BUSY)) && !store.kv.is_searching_damage());
     let keys = store.kv.damaged_values(10);
     assert_eq!(keys, [&[0, 64][..], &[0, 71], &[0, 127]]);
     for key in keys {
@@ -272,6 +273,25 @@ fn one_read_finds_all_damage_of_a_file_and_only_the_right_bytes_repair_it() {
     store.settle(BUSY);
     assert!(!store.path("values/1").exists());
     store.reopen().settle(BUSY);
+}
+
+#[test]
+fn digests_and_lengths_are_known_despite_damage_and_one_scan_finds_all_of_it() {
+    let mut store = Store::separated();
+    store.write([300], Some(10));
+    ["values/0", "values/2"].into_iter().for_each(|file| store.flip(file, 100));
+    let mut digests = Vec::new();
+    let mut visit = |_: &[u8], digest| {
+        digests.push(digest);
+        std::ops::ControlFlow::Continue(())
+    };
+    store.kv.scan_digests(Table::Inline, &crate::KeyRange::all(), &mut visit).unwrap();
+    let expected = store.model.iter().map(|(key, value)| crate::row_digest(Table::Inline, key, value));
+    assert!(expected.eq(digests));
+    assert_eq!(store.kv.damaged_values(10), [&[0, 0][..], &[0, 128]]);
+    for (key, value) in &store.model {
+        assert_eq!(store.kv.inline_len(key).unwrap(), Some(value.len()));
+    }
 }
 
 #[test]
