@@ -24,7 +24,8 @@ pub enum RangeQuery {
     Share(BucketId),
     /// All split buckets that have a share in the group.
     Shares,
-    /// The first keys of the span, with about so many rows and bytes at most.
+    /// The first keys of the span, with about so many rows and bytes at most. With a limit of bytes, the keys are about
+    /// to move, so the query fails if a small object among them is damaged.
     Cut {
         bucket: BucketId,
         span: KeySpan,

@@ -101,7 +101,7 @@ async fn finish(
     } else if directory.is_closing && age >= DELETE_TIME {
         ranges.cancel_delete(directory.revision).await?;
     } else if let Some(slice) = directory.slice.as_ref().filter(|_| age >= INTERVAL) {
-        ranges.finish_slice(directory.generation, slice, ROWS_MAX).await?;
+        ranges.resume_slice(directory.generation, slice, ROWS_MAX).await?;
     } else if directory.synced_revision < directory.revision
         || floor.0 >= directory.floor.0 + FLOOR_STEP
         || compares && ranges.is_former_member_behind(directory).await

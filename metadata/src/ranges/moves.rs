@@ -42,7 +42,7 @@ impl SplitBucket<'_> {
     #[ashlar_runtime::boxed]
     pub async fn move_slice(&self, directory: &Directory, rows: u32) -> Result<Progress, RangeError> {
         if let Some(slice) = &directory.slice {
-            return self.finish_slice(directory.generation, slice, rows).await;
+            return self.resume_slice(directory.generation, slice, rows).await;
         }
         let Some(first) = directory.moves.front() else { return Ok(Progress::Moved(0)) };
         let Some(from) = directory.owners.get(&first.span.start) else { return Ok(Progress::RangeLost) };
@@ -92,6 +92,27 @@ impl SplitBucket<'_> {
         }
     }
 
+    /// Finishes a slice that was begun earlier. Before the seal it is cut again, which finds small objects that were damaged since.
+    #[ashlar_runtime::boxed]
+    pub async fn resume_slice(
+        &self,
+        generation: u64,
+        slice: &Slice,
+        rows: u32,
+    ) -> Result<Progress, RangeError> {
+        if self
+            .state(slice.from)
+            .await?
+            .and_then(|state| state.share)
+            .is_some_and(|is| is.generation < generation)
+        {
+            let (span, limit) = (slice.span.clone(), rows.max(KEY_ROWS_MAX));
+            let bytes_max = KEY_BYTES_MAX.max(u64::from(rows) * BYTES_PER_ROW);
+            self.ask(slice.from, RangeQuery::Cut { bucket: self.id, span, limit, bytes_max }).await?;
+        }
+        self.finish_slice(generation, slice, rows).await
+    }
+
     /// A cut ends right after its first key only if that key alone exceeds the limits, and then has not counted all its
     /// versions. Returns whether the slice is small enough to move.
     async fn count_single_key(&self, slice: &mut Slice) -> Result<bool, RangeError> {
@@ -133,12 +154,7 @@ impl SplitBucket<'_> {
     }
 
     #[ashlar_runtime::boxed]
-    pub async fn finish_slice(
-        &self,
-        generation: u64,
-        slice: &Slice,
-        rows: u32,
-    ) -> Result<Progress, RangeError> {
+    async fn finish_slice(&self, generation: u64, slice: &Slice, rows: u32) -> Result<Progress, RangeError> {
         let (direct, limit) = (&self.router.direct, rows.saturating_mul(2));
         self.admit_target(generation, slice.to).await?;
         // A commit advances the target's clock, and shows that it can take the slice.

@@ -151,7 +151,11 @@ impl Reader<'_> {
         };
         let plain = version.object().filter(|is| is.stored == Stored::Inline && is.metadata.seal.is_none());
         let len = plain.and_then(|object| usize::try_from(object.size).ok());
-        let skipped = len.filter(|_| inline == InlineBytes::Skip);
+        let skipped = match len {
+            _ if inline == InlineBytes::Read || !has_inline => None,
+            Some(len) => Some(len),
+            None => Some(self.kv.inline_len(&row)?.ok_or(missing(Table::Inline))?),
+        };
         if has_inline && skipped.is_none() {
             let bytes = self.kv.get(Table::Inline, &row)?.ok_or(missing(Table::Inline))?;
             debug_assert!(len.is_none_or(|len| len == bytes.len()));
@@ -177,6 +181,21 @@ impl Reader<'_> {
         }
         item.repairs.sort_by_key(|repair| repair.shard);
         Ok(())
+    }
+
+    /// Reads the first small objects of a span, and fails if one is damaged.
+    pub(super) fn verify_inline(
+        &self,
+        bucket: BucketId,
+        span: &KeySpan,
+        limit: u32,
+    ) -> Result<(), StateError> {
+        let mut left = rows_max(limit);
+        // The keys of `Inline` are those of `Versions`.
+        for_each(self.kv, Table::Inline, &rows_in(Section::Versions, bucket, span), |_, _| {
+            left = left.saturating_sub(1);
+            Ok(if left > 0 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
+        })
     }
 
     /// The first slice of a span, and its number of versions. It has at least one key, if the span has any.

@@ -47,6 +47,10 @@ impl Reader<'_> {
             RangeQuery::Shares => Some(RangeAnswer::Shares(self.split_buckets()?)),
             RangeQuery::Cut { bucket, ref span, limit, bytes_max } => {
                 let (slice, versions) = self.cut(bucket, span, limit, bytes_max)?;
+                // A sealed slice with a lost object could never move, and all its keys would stay unavailable.
+                if bytes_max < u64::MAX {
+                    self.verify_inline(bucket, &slice, limit)?;
+                }
                 Some(RangeAnswer::Cut(slice, versions))
             }
             RangeQuery::Page { bucket, generation, ref from, limit } => {

@@ -89,7 +89,10 @@ fn with_whole_manifest(group: &Group) -> (Dump, ManifestRecord) {
 fn moved_objects_are_dropped_without_reading_them_and_count_for_the_page() {
     let mut home = home(Versioning::Unversioned);
     for number in 0..70 {
-        home.try_put(&number.to_string(), inline(&[7; 32 << 10]), if_absent()).unwrap();
+        // A part has a manifest, so the object's record does not give the length of its row.
+        let mut content = inline(&[7; 32 << 10]);
+        content.manifest.entries[0].part_number = number % 2;
+        home.try_put(&number.to_string(), content, if_absent()).unwrap();
     }
     split(&mut home);
     seal(&mut home, 1).unwrap();
