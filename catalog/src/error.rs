@@ -25,3 +25,8 @@ pub enum MetadataError {
     #[error("a metadata group returned an answer of the wrong type")]
     WrongAnswer,
 }
+
+impl MetadataError {
+    /// The reason of an `Unavailable` that waiting will probably not end.
+    pub const VALUE_LOST: &str = "a small object is damaged on every replica that is up";
+}

@@ -109,6 +109,9 @@ pub(crate) enum Reply<T> {
     NoSpace,
 }
 
+/// The message of [`Refused::Damaged`]. A broken connection can have the same code, and leaves a proposal's outcome unknown.
+pub(crate) const DAMAGED: &str = "a small object is damaged";
+
 /// Why a proposal or a query has no answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
@@ -118,7 +121,7 @@ pub(crate) enum Refused {
     Busy,
     /// Surely nothing was done: the device has no room for new objects.
     NoSpace,
-    /// The query needs a small object that this replica cannot read. It travels as the status `DataLoss`.
+    /// Surely nothing was done: it needs a small object that this replica cannot read. It travels as the status `DataLoss`.
     Damaged,
     /// The replica failed or lost its place meanwhile; a proposal may have been or yet be applied.
     Unknown(&'static str),

@@ -4,7 +4,10 @@
 //! attempt, so none is written or counted twice.
 
 use crate::context::{Context, TRANSFER_PERMITS};
-use ashlar_catalog::history::{Action, Cursor, Difference, HistoryCommand, Job, Keys, NAMED_MAX, Progress};
+use ashlar_catalog::{
+    MetadataError,
+    history::{Action, Cursor, Difference, HistoryCommand, Job, Keys, NAMED_MAX, Progress},
+};
 use ashlar_datapath::undelete::Terms;
 use ashlar_runtime::{RngExt, cause::with_cause};
 use ashlar_s3api::{
@@ -146,6 +149,7 @@ impl Page<'_> {
     )]
     fn is_permanent(&self, error: &ObjectError) -> bool {
         match error {
+            ObjectError::Unavailable(MetadataError::VALUE_LOST) => self.failures >= FAILURES_MAX,
             ObjectError::SlowDown(_)
             | ObjectError::Unavailable(_)
             | ObjectError::Ambiguous(_)

@@ -70,6 +70,11 @@ impl Inner {
                         turn = self.turn::<A>(group);
                         continue;
                     }
+                    // Only the leader can take it.
+                    Tried::Damaged if A::CHANGES => {
+                        reason = "the write needs a small object that is damaged";
+                        break;
+                    }
                     Tried::Damaged => {
                         reason = "a small object is damaged";
                         useless.insert(target);
@@ -84,8 +89,7 @@ impl Inner {
                     Tried::Malformed => return Err(MetadataError::Failed("a reply could not be decoded")),
                 };
                 if is_damaged && self.turn::<A>(group).asks_only(&useless) {
-                    let reason = "a small object is damaged on every replica that is up";
-                    return Err(MetadataError::Unavailable { group, reason });
+                    return Err(MetadataError::Unavailable { group, reason: MetadataError::VALUE_LOST });
                 }
                 let may_elect = is_silent && !self.is_down(group);
                 next = if may_elect { turn.missed_in_silence() } else { turn.missed(target, leader) };

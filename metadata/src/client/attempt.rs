@@ -1,7 +1,7 @@
 //! One try to get an answer from one node.
 
 use crate::{
-    calls::{self, Answered, Proposal, Question, Refused, Reply},
+    calls::{self, Answered, DAMAGED, Proposal, Question, Refused, Reply},
     node::MetadataNode,
     raft::{payload::Proposed, replica::Replica},
 };
@@ -143,7 +143,7 @@ pub(super) async fn attempt<A: Ask>(
         Ok(reply) => take_apart(&reply),
         Err(status) if status.code() == Code::ResourceExhausted && never_sent(&status) => Tried::Busy,
         Err(status) if never_sent(&status) => Tried::NotSent,
-        Err(status) if status.code() == Code::DataLoss && !A::CHANGES => Tried::Damaged,
+        Err(status) if status.code() == Code::DataLoss && status.message() == DAMAGED => Tried::Damaged,
         Err(_) => Tried::Unknown,
     }
 }

@@ -5,7 +5,7 @@
 
 use super::{MetadataNode, copying::BACKUP};
 use crate::{
-    calls::{self, Address, Answered, Probed, Proposal, Question, Refused, understand},
+    calls::{self, Address, Answered, DAMAGED, Probed, Proposal, Question, Refused, understand},
     raft::{machine::SnapshotData, replica::Replica, status::Condition, types, wire::SnapshotHead},
 };
 use ashlar_catalog::{encoding::encode, query::Query};
@@ -57,7 +57,7 @@ impl Service {
         let (address, request) = Address::take(payload)?;
         let replica = self.target(address)?;
         let index = replica.read_index(&request).await;
-        Ok(answered(Some(&replica), index))
+        answered(Some(&replica), index)
     }
 
     async fn propose(&self, payload: Bytes) -> Result<Bytes, Status> {
@@ -68,7 +68,7 @@ impl Service {
             Some(replica) => replica.propose_encoded(proposed, read).await,
             None => Err(Refused::NotLeader(None)),
         };
-        Ok(answered(replica.as_deref(), outcome))
+        answered(replica.as_deref(), outcome)
     }
 
     async fn query(&self, payload: Bytes) -> Result<Bytes, Status> {
@@ -78,10 +78,7 @@ impl Service {
             Some(replica) => replica.query(query).await,
             None => Err(Refused::NotLeader(None)),
         };
-        if matches!(answer, Err(Refused::Damaged)) {
-            return Err(Status::data_loss("a small object is damaged"));
-        }
-        Ok(answered(replica.as_deref(), answer))
+        answered(replica.as_deref(), answer)
     }
 
     async fn probe(&self, payload: Bytes) -> Result<Bytes, Status> {
@@ -93,9 +90,12 @@ impl Service {
     }
 }
 
-fn answered<T: Serialize>(replica: Option<&Replica>, result: Result<T, Refused>) -> Bytes {
+fn answered<T: Serialize>(replica: Option<&Replica>, result: Result<T, Refused>) -> Result<Bytes, Status> {
+    if matches!(result, Err(Refused::Damaged)) {
+        return Err(Status::data_loss(DAMAGED));
+    }
     let write_epoch = replica.map_or(WriteEpoch(0), |replica| replica.state().group_state().write_epoch);
-    Bytes::from(encode(&Answered { write_epoch, reply: result.into() }))
+    Ok(Bytes::from(encode(&Answered { write_epoch, reply: result.into() })))
 }
 
 #[async_trait]

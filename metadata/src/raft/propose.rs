@@ -11,7 +11,7 @@ use super::{
 };
 use crate::calls::Refused;
 use ashlar_catalog::{
-    command::{Command, Outcome, Refusal},
+    command::{Command, Entry, Outcome, Refusal},
     encoding::encode,
 };
 use ashlar_runtime::{ByteBudget, Reservation, sync::lock};
@@ -87,6 +87,9 @@ impl Replica {
             return Err(Refused::NoSpace);
         }
         let _place = self.admission.enter(bytes.len())?;
+        if self.state.may_read_damage(&read.command) {
+            self.check_values(&read).await?;
+        }
         let begun = self.shared.env.clock.monotonic();
         if let Some(turn) = self.catch_up.slows() {
             let _turn = turn.acquire().await.map_err(|_| Refused::NotLeader(None))?;
@@ -95,6 +98,22 @@ impl Replica {
         let outcome = self.proposer.propose(Payload::new(self.stamp()?, bytes, read)).await?;
         self.metrics().proposed(self.shared.env.clock.monotonic().saturating_sub(begun));
         Ok(outcome)
+    }
+
+    /// Refuses a command that would read a damaged small object. If no replica has that object, the entry would stop them all.
+    #[ashlar_runtime::boxed]
+    async fn check_values(&self, proposed: &Proposed) -> Result<(), Refused> {
+        let entry =
+            Entry { request: proposed.request, stamp: self.stamp()?, command: proposed.command.clone() };
+        let state = Arc::clone(&self.state);
+        match self.shared.lookup_pool.run(move || state.would_read_damage(&entry)).await {
+            Ok(false) => Ok(()),
+            Ok(true) => {
+                tracing::warn!(group = %self.group, "refused a write that needs a damaged small object; see `ashlar objects --unreadable`");
+                Err(Refused::Damaged)
+            }
+            Err(_) => Err(Refused::NotLeader(None)),
+        }
     }
 
     /// What the group clock shows at this leader. A group without any stamp has nothing to run on from: its leader waits
