@@ -13,6 +13,7 @@ from harness.wait import until
 
 from features.calls import http
 from features.mc import Mc
+from features.transfers import caught_up
 
 REPAIRED = "repaired damaged small objects"
 BODIES = [random.Random(number).randbytes(16_000) for number in range(30)]
@@ -57,6 +58,13 @@ def unreadable(cluster, *bucket, kind="objects"):
     return [(each["bucket"], each["key"], each["version_id"]) for each in found]
 
 
+def complete_list(cluster):
+    def is_complete(found):
+        return not found["incomplete"]
+
+    return until("the end of the search", lambda: cluster.cli("objects", "--unreadable"), accept=is_complete)
+
+
 def wait_for_log(node, text):
     until(text, (node.folder / "log").read_text, accept=lambda log: text in log)
 
@@ -68,6 +76,7 @@ def test_damage_that_garbage_collection_finds_is_repaired_without_a_quorum_of_ot
         cluster.nodes[1].process.kill()
         delete(s3, range(15, 30))
         wait_for_log(cluster.nodes[2], REPAIRED)
+        assert metric(cluster.metrics_url(2), "ashlar_metadata_digest_mismatches_total")
         check(cluster.s3(node=2), range(15))
 
 
@@ -192,13 +201,99 @@ def test_a_list_that_is_cut_short_says_so_and_continues_after_deletes(ashlar):
             s3.get_object(Bucket="small", Key="key-0")
         listed = until("the full list", lambda: unreadable(cluster), accept=lambda found: len(found) == 4096)
         assert cluster.cli("objects", "--unreadable")["incomplete"]
-        assert "more damaged small objects" in cluster.run("objects", "--unreadable").stderr
+        assert "has not ended" in cluster.run("objects", "--unreadable").stderr
 
         keys = [key for _, key, _ in listed]
         for batch in itertools.batched(keys, 1000, strict=False):
             s3.delete_objects(Bucket="small", Delete={"Objects": [{"Key": key} for key in batch]})
-        until("the rest", lambda: {key for _, key, _ in unreadable(cluster)}, equals=bodies.keys() - keys)
-        assert not cluster.cli("objects", "--unreadable")["incomplete"]
+        assert {each["key"] for each in complete_list(cluster)["objects"]} == bodies.keys() - keys
+
+
+def lose(cluster, body, **where):
+    """Damages an object on all nodes, and lets each of them find that out."""
+    for node in cluster.nodes:
+        damage_bodies(node, [body])
+    with pytest.raises(ClientError):
+        cluster.s3().get_object(**where)
+    until("the list", lambda: [key for _, key, _ in unreadable(cluster)], equals=[where["Key"]])
+
+
+def test_an_object_that_is_readable_again_is_not_listed(ashlar):
+    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+        s3 = fill(cluster)
+        lose(cluster, BODIES[0], Bucket="small", Key="key-0")
+        complete_list(cluster)
+        for file in cluster.nodes[0].folder.glob("data/metadata/*/kv/*/values/*"):
+            if (offset := file.read_bytes().find(b"damage" + BODIES[0][6:])) >= 0:
+                with file.open("r+b") as values:
+                    values.seek(offset)
+                    values.write(BODIES[0])
+        assert unreadable(cluster) == []
+        check(s3, range(30))
+
+
+def test_a_split_waits_for_the_delete_of_a_lost_object_and_keeps_its_neighbours_available(ashlar):
+    with Cluster(ashlar) as cluster:
+        s3 = fill(cluster)
+        for node in cluster.nodes:
+            damage(node, 7)
+        cluster.cli("bucket", "split", "small", "--at", "key-5")
+        until("the reason", lambda: "a small object is damaged" in cluster.run("bucket", "info", "small").stdout)
+        check(s3, set(range(30)) - {7})
+        until("the list", lambda: unreadable(cluster), equals=[("small", "key-7", "null")])
+        delete(s3, [7])
+        cluster.cli("bucket", "split", "small", "--at", "key-5", "--wait")
+        assert len(cluster.cli("bucket", "info", "small")["layout"]["ranges"]) == 2
+        check(s3, set(range(30)) - {7})
+
+
+@pytest.mark.release(part="features")
+def test_an_undelete_names_a_lost_object_and_restores_the_others(ashlar):
+    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+        s3 = fill(cluster)
+        cluster.cli("bucket", "history", "small", "--keep", "1d")
+        damage(cluster.nodes[0], 0)
+        delete(s3, range(30))
+        cluster.cli("undelete", "s3://small", "--yes", "--no-wait")
+
+        def state():
+            return cluster.cli("bucket", "history", "small")["job"]
+
+        job = until("the end of the job", state, 60, accept=lambda job: job["restored"] + job["failed"] == len(BODIES))
+        assert ([failed["key"] for failed in job["failed_keys"]], job["restored"]) == (["key-0"], 29)
+        check(s3, range(1, 30))
+
+
+@pytest.mark.release(part="features")
+def test_the_first_base_of_an_archive_waits_for_the_delete_of_a_lost_object(ashlar):
+    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+        cluster.cli("cluster", "set", "archive-window", "off", "--force")
+        s3 = fill(cluster)
+        lose(cluster, BODIES[0], Bucket="small", Key="key-0")
+        until("a pass without an archive", lambda: cluster.run("jobs", "run", "metadata-archive").returncode, equals=0)
+        cluster.cli("cluster", "set", "archive-window", "24h")
+        until("the reason", lambda: "a damaged small object prevents a base" in cluster.run("jobs").stdout)
+        assert not cluster.cli("status")["archive"]["is_complete"]
+        delete(s3, [0])
+        until("the base", lambda: cluster.cli("status")["archive"]["is_complete"])
+
+
+def test_a_replica_that_would_move_a_lost_version_waits_for_its_delete(ashlar):
+    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+        s3, enabled, ids = cluster.s3(), {"Status": "Enabled"}, {}
+        for bucket, body in (("from", BODIES[0]), ("into", BODIES[1])):
+            s3.create_bucket(Bucket=bucket)
+            s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration=enabled)
+            ids[bucket] = s3.put_object(Bucket=bucket, Key="k", Body=body)["VersionId"]
+        # Nothing has found this damage when the replica arrives.
+        damage(cluster.nodes[0], 1)
+        rule = enabled | {"Priority": 1, "Filter": {}, "DeleteMarkerReplication": enabled}
+        rule |= {"Destination": {"Bucket": "arn:aws:s3:::into"}, "ExistingObjectReplication": enabled}
+        s3.put_bucket_replication(Bucket="from", ReplicationConfiguration={"Role": "", "Rules": [rule]})
+        wait_for_log(cluster.nodes[0], "refused a write that needs a damaged small object")
+        s3.delete_object(Bucket="into", Key="k", VersionId=ids["into"])
+        caught_up(cluster, "from")
+        assert s3.get_object(Bucket="into", Key="k")["Body"].read() == BODIES[0]
 
 
 def test_a_single_node_loses_only_the_damaged_object(ashlar):

@@ -124,6 +124,12 @@ impl Chain {
         if is_broken || is_outweighed || has_shrunk || self.base.is_none() && (is_retried || self.wants_base)
         {
             let restart = (is_broken || base.is_none()).then_some(key);
+            // Such a base would be attempted every few seconds, and write all rows before the damaged one each time.
+            if restart.is_some() && context.member.metadata_node.damaged_groups().contains(&group) {
+                return Err(
+                    "a damaged small object prevents a base; see `ashlar objects --unreadable`".into()
+                );
+            }
             self.begin_base(context, group, &mut archive, restart).await?;
         }
         self.store_part(context, group, &archive).await?;
