@@ -11,10 +11,10 @@ use crate::{
     drive_reconcile, pauses, reconcile,
     runner::{Backlog, Batch, Job, JobError, Pacing, Pause, Record, Scope, Spec, Step},
 };
-use ashlar_catalog::ranges::Directory;
+use ashlar_catalog::{MetadataError, ranges::Directory};
 use ashlar_member::{
     cluster::hold::UNTIL_CONFIRMED,
-    ranges::{Note, Progress},
+    ranges::{Note, Progress, RangeError},
 };
 use ashlar_types::{BucketId, Feature, GroupId, ObjectError, service::BucketInfo};
 use slice_size::SliceSize;
@@ -148,6 +148,12 @@ async fn advance(
         }
         Ok(Progress::RangeLost) => "a range was lost in a recovery; see `ashlar status`".into(),
         Err(error) if error.is_contention() => "a metadata backup or a scan of all groups is running".into(),
+        Err(RangeError::Metadata(MetadataError::Unavailable {
+            reason: reason @ MetadataError::VALUE_LOST,
+            ..
+        })) => {
+            format!("{reason}; see `ashlar objects --unreadable`")
+        }
         Err(error) => error.to_string(),
     };
     Err(reason.into())

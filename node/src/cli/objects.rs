@@ -105,7 +105,8 @@ impl Objects {
             eprintln!("there are more; raise --limit, or name a bucket");
         } else if all.is_empty() && !incomplete {
             println!(
-                "no object is known to be {state}; `ashlar drive verify` finds damaged shards that no read has met yet"
+                "no object is known to be {state}; `ashlar drive verify` finds damaged shards that no read has met yet, \
+                 and `ashlar backup metadata` reads all small objects"
             );
         }
         Ok(())
