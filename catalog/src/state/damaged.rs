@@ -61,7 +61,10 @@ impl StateMachine {
     /// Whether applying the entry now would read a damaged value, which stops the replica. Writes nothing.
     pub fn would_read_damage(&self, entry: &Entry) -> bool {
         let applied = self.kv.snapshot().map_err(StateError::from).and_then(|tables| {
-            let (cached, gaps) = (Cached::read(self.group, &*tables)?, Mutex::default());
+            let (mut cached, gaps) = (Cached::read(self.group, &*tables)?, Mutex::default());
+            // Pruning needs no values, and would read many expired outcomes ahead.
+            let floor = cached.group.floor();
+            (cached.group.requests_pruned, cached.group.completed_pruned) = (floor, floor);
             Apply::new(self.group, Overlay::new(&*tables, &gaps), &cached, &mut Recent::default())
                 .entry(entry)
         });

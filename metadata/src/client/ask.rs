@@ -72,7 +72,7 @@ impl Inner {
                     }
                     // Only the leader can take it.
                     Tried::Damaged if A::CHANGES => {
-                        reason = "the write needs a small object that is damaged";
+                        reason = "the write needs a damaged small object in its destination";
                         break;
                     }
                     Tried::Damaged => {
