@@ -165,11 +165,13 @@ def test_unread_events(ashlar, stall):
         assert_others_are_served(site)
 
 
-def test_sessions_in_a_loop(site):
-    user, document = site.user(), policy(("Allow", "s3:GetObject", "abc/" + "y" * 1800))
-    sts = site.client("sts", user)
-    errors = [error(sts.assume_role, **ROLE, Policy=document) for _ in range(1010)]
-    assert errors == [None] * 1000 + ["SlowDown"] * 10
-    logged = [line for line in site.audit() if line["by"] == user[0]]
-    assert len(logged) == 1000 and "y" * 1800 not in str(logged)
-    site.session(site.user())
+def test_sessions_in_a_loop(ashlar):
+    """On a new node, because the limit's window of five minutes must not end during the loop."""
+    with Site(ashlar, settings=SMALLEST) as site:
+        user, document = site.user(), policy(("Allow", "s3:GetObject", "abc/" + "y" * 1800))
+        sts = site.client("sts", user)
+        errors = [error(sts.assume_role, **ROLE, Policy=document) for _ in range(1010)]
+        assert errors == [None] * 1000 + ["SlowDown"] * 10
+        logged = [line for line in site.audit() if line["by"] == user[0]]
+        assert len(logged) == 1000 and "y" * 1800 not in str(logged)
+        site.session(site.user())
