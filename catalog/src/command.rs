@@ -108,23 +108,28 @@ impl PartitionCommand {
 
     /// The same write, with rows for slots that stand crowded. A command that brings no blobs stays as it is, and so
     /// does one without such slots.
-    #[allow(
-        clippy::wildcard_enum_match_arm,
-        reason = "all commands but those that bring blobs stay as they are"
-    )]
     pub fn with_crowded(self, slots: Vec<ShardId>) -> Self {
-        if slots.is_empty() {
+        if slots.is_empty() || matches!(self, Self::CrowdedWrite(_)) {
             return self;
         }
-        let write = match self {
+        match self.into_write() {
+            Ok(write) => Self::CrowdedWrite(Box::new(CrowdedWrite { write, slots })),
+            Err(other) => *other,
+        }
+    }
+
+    /// The write of a command that brings content, or else the command.
+    #[allow(clippy::wildcard_enum_match_arm, reason = "no other command brings content")]
+    pub(crate) fn into_write(self) -> Result<ContentWrite, Box<Self>> {
+        Ok(match self {
             Self::PutVersion(put) => ContentWrite::PutVersion(put),
             Self::PutPart(part) => ContentWrite::PutPart(part),
             Self::AppendVersion(append) => ContentWrite::AppendVersion(append),
             Self::TransferBlob(blob) => ContentWrite::TransferBlob(blob),
             Self::Undelete(undelete) => ContentWrite::Undelete(undelete),
-            other => return other,
-        };
-        Self::CrowdedWrite(Box::new(CrowdedWrite { write, slots }))
+            Self::CrowdedWrite(crowded) => crowded.write,
+            other => return Err(Box::new(other)),
+        })
     }
 }
 
