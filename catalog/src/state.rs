@@ -64,6 +64,7 @@ mod replication;
 mod rescan;
 mod restripe;
 mod rights;
+mod salvage;
 mod scans;
 mod site;
 mod snapshot;
@@ -86,6 +87,7 @@ pub use self::{
     install::{InstallError, PieceRewriter, is_whole},
     listing::NOT_SHOWN,
     rescan::{Rescan, RescanStep},
+    salvage::Salvage,
     snapshot::StateSnapshot,
     undo::Spill,
 };
@@ -126,6 +128,8 @@ pub struct StateMachine {
     scans: Scans,
     sampler: Sampler,
     spill: Option<Spill>,
+    /// Damaged rows of `Inline` that a search of the archive did not find: see [`Self::end_salvage`].
+    missed: Mutex<std::collections::BTreeMap<Bytes, Option<u64>>>,
 }
 
 #[derive(Default)]
@@ -192,6 +196,7 @@ impl StateMachine {
             scans: Scans::default(),
             sampler: Sampler::default(),
             spill: None,
+            missed: Mutex::default(),
         })
     }
 
@@ -218,7 +223,11 @@ impl StateMachine {
 
     /// See [`Kv::repair_value`].
     pub fn repair_value(&self, key: &[u8], value: &[u8]) -> Result<bool, StateError> {
-        Ok(self.kv.repair_value(key, value)?)
+        let is_repaired = self.kv.repair_value(key, value)?;
+        if is_repaired {
+            lock(&self.missed).remove(key);
+        }
+        Ok(is_repaired)
     }
 
     pub fn group(&self) -> GroupId {

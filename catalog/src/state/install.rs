@@ -196,6 +196,11 @@ pub(super) fn push_row(piece: &mut Vec<u8>, table: Table, key: &[u8], value: &[u
     piece.extend_from_slice(value);
 }
 
+/// The end piece has none, and so has a malformed one.
+pub(super) fn rows_in_piece(piece: &[u8]) -> Vec<Change> {
+    piece.strip_prefix(&[FORMAT_VERSION, ROWS]).and_then(parse_rows).unwrap_or_default().changes
+}
+
 fn parse_rows(mut body: &[u8]) -> Option<Batch> {
     fn field<'a>(body: &mut &'a [u8]) -> Option<&'a [u8]> {
         let (len, rest) = body.split_first_chunk::<4>()?;

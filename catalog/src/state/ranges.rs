@@ -15,4 +15,5 @@ mod sampler;
 mod settings;
 mod share;
 
+pub(super) use items::key_of;
 pub(super) use sampler::Sampler;

@@ -58,7 +58,7 @@ pub(super) fn rows_in(section: Section, bucket: BucketId, span: &KeySpan) -> Key
 }
 
 /// The object key of a version, an upload or a part.
-pub(super) fn key_of(item: &Item) -> Result<ObjectKey, StateError> {
+pub(in crate::state) fn key_of(item: &Item) -> Result<ObjectKey, StateError> {
     let key = match item.section == Section::Current {
         true => tables::parse_object(&item.row),
         false => tables::parse_escaped(&item.row).map(|(key, _)| key),
