@@ -6,6 +6,7 @@ use crate::{
     running::Running,
     verdict::{Seen, group_margin},
 };
+use ashlar_catalog::MetadataError;
 use ashlar_datapath::{ExplainedChunk, ExplainedSlot, ExplainedSource, ShardError, ShardIo, SlotState};
 use ashlar_proto::admin as wire;
 use ashlar_types::{BucketName, DriveId, FailureDomain, ObjectError, ObjectKey, Profile, ShardId, VersionId};
@@ -23,7 +24,12 @@ pub(crate) async fn answer(
         text => Some(text.parse().map_err(|_| invalid(format!("`{text}` is not a version id")))?),
     };
     let reply = explain(admin.running()?, &bucket, &key, version).await;
-    reply.map_err(|error| Status::not_found(error.to_string()))
+    reply.map_err(|error| {
+        let is_damaged = matches!(error, ObjectError::Unavailable(MetadataError::VALUE_LOST));
+        let next =
+            if is_damaged { "; `ashlar objects --unreadable` lists it if its repair has failed" } else { "" };
+        Status::not_found(format!("{error}{next}"))
+    })
 }
 
 /// Reads every shard of the object: its state is what a read would find.

@@ -1,4 +1,4 @@
-//! Writes the objects of the metadata archive, and decodes them from their shards without any metadata.
+//! Writes and reads the objects of the metadata archive, and decodes them from their shards without any metadata.
 
 use crate::{
     store::ObjectStore,
@@ -11,10 +11,12 @@ use ashlar_catalog::{
 use ashlar_erasure::{CHUNK_LEN_MAX, Codec, Geometry, SlotSet};
 use ashlar_runtime::RngExt;
 use ashlar_types::{
-    BodyFrame, BucketId, BucketName, ETagPolicy, GroupId, ObjectError, ObjectKey, ObjectMetadata, Profile,
-    Revision, ShardOwner, StorageClass, Timestamp, VersionUid, WriteCondition, service::BucketInfo,
+    BodyFrame, BucketId, BucketName, ETagPolicy, GroupId, ObjectError, ObjectKey, ObjectMetadata, OpenWith,
+    Profile, ReadCondition, Revision, ShardOwner, StorageClass, Timestamp, VersionUid, WriteCondition,
+    service::{BucketInfo, GetObject, Selection},
 };
 use bytes::Bytes;
+use futures_util::TryStreamExt;
 use std::collections::BTreeMap;
 
 /// The archive's bucket in a group.
@@ -45,6 +47,29 @@ impl ObjectStore {
             Err(ObjectError::StoreFull) => self.put_archive_as(Writer::Reserve, group, key, bytes).await,
             result => result,
         }
+    }
+
+    /// `None`: the object has expired.
+    #[ashlar_runtime::boxed]
+    pub async fn get_archive(&self, group: GroupId, key: ObjectKey) -> Result<Option<Vec<u8>>, ObjectError> {
+        let get = GetObject {
+            bucket: bucket(group).into(),
+            key,
+            version: None,
+            selection: Selection::Whole,
+            condition: ReadCondition::default(),
+            head: false,
+            key_of_bytes: OpenWith::Request(None),
+        };
+        let mut body = match self.get_object(get).await {
+            Err(ObjectError::NoSuchKey { .. }) => return Ok(None),
+            read => read?.body.ok_or(ObjectError::Internal("a read has no body"))?,
+        };
+        let mut bytes = Vec::new();
+        while let Some(piece) = body.try_next().await? {
+            bytes.extend_from_slice(&piece);
+        }
+        Ok(Some(bytes))
     }
 
     #[ashlar_runtime::boxed]

@@ -2,7 +2,7 @@
 //!
 //! `chain` stores a group's bases and entries, `head` joins the groups' positions, `expiry` deletes what no restore can
 //! need, `blocking` replaces an archive that has filled the drives, and `ages` measures how far behind all that is.
-//! `trend` decides when a new base is smaller, and `removals` gets purged data out of the archive.
+//! `trend` decides when a new base is smaller, `removals` gets purged data out of the archive, and `salvage` repairs from it.
 //! Decision 0026 has the design.
 
 mod ages;
@@ -11,6 +11,7 @@ mod chain;
 mod expiry;
 mod head;
 mod removals;
+mod salvage;
 mod trend;
 mod waiting;
 
@@ -35,6 +36,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The same while slices arrive, each of which waits for the archive.
 const SLICE_INTERVAL: Duration = Duration::from_millis(10);
 const SLICES_END_AFTER: Duration = Duration::from_secs(5);
+/// The pause between two steps of a search for damaged small objects.
+const SALVAGE_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) fn spec() -> Spec<Context> {
     let purpose = "copies each metadata group and its changes to the drives, for a restore without a backup";
@@ -64,6 +67,7 @@ struct Archiver {
     heads: Heads,
     expiry: Expiry,
     blocking: Blocking,
+    salvage: salvage::Search,
     /// The count of the last `Take`, and when it was first seen.
     last_take: Option<(u64, Duration)>,
 }
@@ -97,9 +101,12 @@ impl Job<Context> for Archiver {
         };
         context.archive_ages.note_space(group, self.chain.is_full);
         batch.done = self.chain.take_written();
+        // A damaged small object fails a base, so this runs after a failed write too.
+        Box::pin(self.salvage.step(context, group)).await;
         // Full drives fail the write, and only expiry makes room.
         let expired = if group == GroupId::SYSTEM { Ok(()) } else { Box::pin(self.expire(context)).await };
         written.and(expired)?;
+        let again = if self.salvage.is_running() { again.min(SALVAGE_INTERVAL) } else { again };
         Ok(match self.chain.next_part_in(context) {
             Some(pause) => Step::Idle { again: pause.min(again) },
             None => Step::Passed { again },
@@ -119,7 +126,7 @@ impl Archiver {
     async fn expire(&mut self, context: &Context) -> Result<(), JobError> {
         let (group, chain) = (self.group, &self.chain);
         let (sizes, is_idle) = (chain.sizes, chain.is_full || chain.next_part_in(context).is_none());
-        self.expiry.step(context, group, sizes.archive).await?;
+        self.expiry.step(context, group, sizes.archive, self.salvage.is_running()).await?;
         self.chain.trend.is_pressed = self.expiry.is_pressed;
         self.blocking.step(context, group, sizes, self.expiry.is_trimmed && is_idle).await
     }

@@ -29,6 +29,11 @@ pub enum Item {
 }
 
 impl Name {
+    /// The beginning of all keys of a group.
+    pub fn prefix(group: GroupId) -> String {
+        format!("{:016x}/", group.0)
+    }
+
     pub fn key(&self) -> ObjectKey {
         let item = match self.item {
             Item::Base { index, part } => format!("base/{index:016x}/{part:016x}"),
@@ -37,7 +42,7 @@ impl Name {
                 format!("head/{history:016x}/{:016x}/{number:016x}", time.0)
             }
         };
-        ObjectKey::parse(&format!("{:016x}/{:016x}/{item}", self.group.0, self.lineage))
+        ObjectKey::parse(&format!("{}{:016x}/{item}", Self::prefix(self.group), self.lineage))
             .expect("it is short and not empty")
     }
 

@@ -1,5 +1,6 @@
-"""Small objects whose value files are damaged."""
+"""Small objects whose value files are damaged, in clusters without a metadata archive to repair them from."""
 
+import contextlib
 import itertools
 import random
 from concurrent.futures import ThreadPoolExecutor
@@ -17,6 +18,18 @@ from features.transfers import caught_up
 
 REPAIRED = "repaired damaged small objects"
 BODIES = [random.Random(number).randbytes(16_000) for number in range(30)]
+
+
+def end_archive(cluster):
+    cluster.cli("cluster", "set", "archive-window", "off", "--force")
+    until("a pass without an archive", lambda: cluster.run("jobs", "run", "metadata-archive").returncode, equals=0)
+
+
+@contextlib.contextmanager
+def unarchived(ashlar, **options):
+    with Cluster(ashlar, **options) as cluster:
+        end_archive(cluster)
+        yield cluster
 
 
 def fill(cluster):
@@ -41,6 +54,12 @@ def damage_bodies(node, bodies):
         for body in bodies:
             file.seek(content.index(body))
             file.write(b"damage")
+
+
+def erase_values(node):
+    for file in node.folder.glob("data/metadata/*/kv/*/values/*"):
+        with file.open("r+b") as values:
+            values.write(bytes(file.stat().st_size))
 
 
 def check(s3, numbers):
@@ -70,7 +89,7 @@ def wait_for_log(node, text):
 
 
 def test_damage_that_garbage_collection_finds_is_repaired_without_a_quorum_of_others(ashlar):
-    with Cluster(ashlar) as cluster:
+    with unarchived(ashlar) as cluster:
         s3 = fill(cluster)
         damage(cluster.nodes[2], 0)
         cluster.nodes[1].process.kill()
@@ -81,7 +100,7 @@ def test_damage_that_garbage_collection_finds_is_repaired_without_a_quorum_of_ot
 
 
 def test_replicas_with_different_damage_repair_each_other(ashlar):
-    with Cluster(ashlar) as cluster:
+    with unarchived(ashlar) as cluster:
         fill(cluster)
         for number, node in enumerate(cluster.nodes):
             damage(node, number)
@@ -92,7 +111,7 @@ def test_replicas_with_different_damage_repair_each_other(ashlar):
 
 
 def test_a_backup_that_finds_damage_waits_for_its_repair(ashlar):
-    with Cluster(ashlar) as cluster:
+    with unarchived(ashlar) as cluster:
         fill(cluster)
         for number, node in enumerate(cluster.nodes):
             damage(node, number)
@@ -102,7 +121,7 @@ def test_a_backup_that_finds_damage_waits_for_its_repair(ashlar):
 
 
 def test_replicas_that_an_append_stops_still_repair_their_source(ashlar):
-    with Cluster(ashlar) as cluster:
+    with unarchived(ashlar) as cluster:
         s3 = fill(cluster)
         for node, number in zip(cluster.nodes, (1, 0, 0), strict=True):
             damage(node, number)
@@ -119,7 +138,7 @@ def test_replicas_that_an_append_stops_still_repair_their_source(ashlar):
 
 
 def test_an_object_that_is_damaged_on_every_replica_is_refused_with_that_reason(ashlar):
-    with Cluster(ashlar) as cluster:
+    with unarchived(ashlar) as cluster:
         s3 = fill(cluster)
         for node in cluster.nodes:
             damage(node, 0)
@@ -137,7 +156,7 @@ def test_an_object_that_is_damaged_on_every_replica_is_refused_with_that_reason(
 
 
 def test_only_versions_that_no_replica_has_are_listed_until_they_are_deleted(ashlar):
-    with Cluster(ashlar) as cluster:
+    with unarchived(ashlar) as cluster:
         s3 = cluster.s3()
         for bucket in ("small", "other"):
             s3.create_bucket(Bucket=bucket)
@@ -156,7 +175,7 @@ def test_only_versions_that_no_replica_has_are_listed_until_they_are_deleted(ash
 
 
 def test_a_lost_object_in_history_is_not_listed_as_its_successor(ashlar):
-    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+    with unarchived(ashlar, nodes=1, drives=4) as cluster:
         s3 = fill(cluster)
         cluster.cli("bucket", "history", "small", "--keep", "1d")
         damage(cluster.nodes[0], 0)
@@ -169,7 +188,7 @@ def test_a_lost_object_in_history_is_not_listed_as_its_successor(ashlar):
 
 @pytest.mark.release(part="features")
 def test_lost_objects_do_not_hold_up_the_repair_of_others(ashlar):
-    with Cluster(ashlar) as cluster:
+    with unarchived(ashlar) as cluster:
         s3 = cluster.s3()
         s3.create_bucket(Bucket="small")
         bodies = [random.Random(number).randbytes(600) for number in range(301)]
@@ -188,15 +207,13 @@ def test_lost_objects_do_not_hold_up_the_repair_of_others(ashlar):
 
 @pytest.mark.release(part="features")
 def test_a_list_that_is_cut_short_says_so_and_continues_after_deletes(ashlar):
-    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+    with unarchived(ashlar, nodes=1, drives=4) as cluster:
         s3 = cluster.s3()
         s3.create_bucket(Bucket="small")
         bodies = {f"key-{number}": random.Random(number).randbytes(600) for number in range(4100)}
         with ThreadPoolExecutor(8) as pool:
             list(pool.map(lambda key: s3.put_object(Bucket="small", Key=key, Body=bodies[key]), bodies))
-        for file in cluster.nodes[0].folder.glob("data/metadata/*/kv/*/values/*"):
-            with file.open("r+b") as values:
-                values.write(bytes(file.stat().st_size))
+        erase_values(cluster.nodes[0])
         with pytest.raises(ClientError):
             s3.get_object(Bucket="small", Key="key-0")
         listed = until("the full list", lambda: unreadable(cluster), accept=lambda found: len(found) == 4096)
@@ -219,7 +236,7 @@ def lose(cluster, body, **where):
 
 
 def test_an_object_that_is_readable_again_is_not_listed(ashlar):
-    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+    with unarchived(ashlar, nodes=1, drives=4) as cluster:
         s3 = fill(cluster)
         lose(cluster, BODIES[0], Bucket="small", Key="key-0")
         complete_list(cluster)
@@ -233,7 +250,7 @@ def test_an_object_that_is_readable_again_is_not_listed(ashlar):
 
 
 def test_a_split_waits_for_the_delete_of_a_lost_object_and_keeps_its_neighbours_available(ashlar):
-    with Cluster(ashlar) as cluster:
+    with unarchived(ashlar) as cluster:
         s3 = fill(cluster)
         for node in cluster.nodes:
             damage(node, 7)
@@ -249,7 +266,7 @@ def test_a_split_waits_for_the_delete_of_a_lost_object_and_keeps_its_neighbours_
 
 @pytest.mark.release(part="features")
 def test_an_undelete_names_a_lost_object_and_restores_the_others(ashlar):
-    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+    with unarchived(ashlar, nodes=1, drives=4) as cluster:
         s3 = fill(cluster)
         cluster.cli("bucket", "history", "small", "--keep", "1d")
         damage(cluster.nodes[0], 0)
@@ -266,20 +283,21 @@ def test_an_undelete_names_a_lost_object_and_restores_the_others(ashlar):
 
 @pytest.mark.release(part="features")
 def test_the_first_base_of_an_archive_waits_for_the_delete_of_a_lost_object(ashlar):
-    with Cluster(ashlar, nodes=1, drives=4) as cluster:
-        cluster.cli("cluster", "set", "archive-window", "off", "--force")
+    with unarchived(ashlar, nodes=1, drives=4) as cluster:
         s3 = fill(cluster)
         lose(cluster, BODIES[0], Bucket="small", Key="key-0")
-        until("a pass without an archive", lambda: cluster.run("jobs", "run", "metadata-archive").returncode, equals=0)
         cluster.cli("cluster", "set", "archive-window", "24h")
         until("the reason", lambda: "a damaged small object prevents a base" in cluster.run("jobs").stdout)
         assert not cluster.cli("status")["archive"]["is_complete"]
+        assert [each["key"] for each in complete_list(cluster)["objects"]] == ["key-0"]
+        assert "the metadata archive lacks damaged small objects" in cluster.logs()
+        cluster.refused("`ashlar objects --unreadable` lists it", "explain", "small", "key-0")
         delete(s3, [0])
         until("the base", lambda: cluster.cli("status")["archive"]["is_complete"])
 
 
 def test_a_replica_that_would_move_a_lost_version_waits_for_its_delete(ashlar):
-    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+    with unarchived(ashlar, nodes=1, drives=4) as cluster:
         s3, enabled, ids = cluster.s3(), {"Status": "Enabled"}, {}
         for bucket, body in (("from", BODIES[0]), ("into", BODIES[1])):
             s3.create_bucket(Bucket=bucket)
@@ -297,7 +315,7 @@ def test_a_replica_that_would_move_a_lost_version_waits_for_its_delete(ashlar):
 
 
 def test_a_single_node_loses_only_the_damaged_object(ashlar):
-    with Cluster(ashlar, nodes=1, drives=4) as cluster:
+    with unarchived(ashlar, nodes=1, drives=4) as cluster:
         s3 = fill(cluster)
         damage(cluster.nodes[0], 0)
         with pytest.raises(ClientError):

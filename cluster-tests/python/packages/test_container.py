@@ -168,6 +168,7 @@ def test_a_lost_object_does_not_fail_the_health_check(container):
     body = os.urandom(16_000)
     with container.running(**KEYS, ASHLAR_BUCKET="demo"):
         store = s3(*KEYS.values())
+        container.cli("cluster set archive-window off --force")
         store.put_object(Bucket="demo", Key="key", Body=body)
         with until("the value file", holders)[0].open("r+b") as file:
             file.seek(file.read().index(body))

@@ -36,12 +36,14 @@ pub(super) struct Expiry {
 }
 
 impl Expiry {
-    /// One page, if a pass is due. `bytes` is the size of the group's archive bucket.
+    /// One page, if a pass is due. `bytes` is the size of the group's archive bucket. While that is searched for
+    /// damaged small objects, it may have their only copies, and expires only for lack of space.
     pub(super) async fn step(
         &mut self,
         context: &Context,
         group: GroupId,
         bytes: u64,
+        is_searched: bool,
     ) -> Result<(), JobError> {
         self.replace_lost(context, group).await?;
         let is_pressed = self.needs_space(context, bytes);
@@ -62,7 +64,7 @@ impl Expiry {
         if std::mem::replace(&mut self.lineages, lineages) != lineages {
             (self.passed, self.after, self.is_trimmed) = Default::default();
         }
-        if self.passed.is_none_or(|at| context.now() >= at + interval) {
+        if self.passed.is_none_or(|at| context.now() >= at + interval) && (is_pressed || !is_searched) {
             let window = window.unwrap_or_default();
             let next = expire_page(context, group, &self.after, window).await?;
             self.passed = next.is_none().then(|| context.now());
@@ -123,7 +125,7 @@ pub(super) fn is_large(context: &Context, bytes: u64) -> bool {
 }
 
 /// Whether the newest state needs the object.
-fn is_current(name: &Name, archive: &Archive) -> bool {
+pub(super) fn is_current(name: &Name, archive: &Archive) -> bool {
     let base = archive.position.map_or(0, |position| position.base.index);
     name.lineage == archive.lineage
         && match name.item {

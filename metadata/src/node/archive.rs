@@ -1,4 +1,4 @@
-//! Reads bases and entries from this node's replicas for the metadata archive, and replays them in a restore.
+//! Reads bases and entries from this node's replicas for the metadata archive, repairs from them, and replays them in a restore.
 
 use super::{
     MetadataConfig, MetadataNode,
@@ -12,13 +12,13 @@ use crate::raft::{
 };
 use ashlar_catalog::{
     archive::{
-        Cut, Sizes,
+        Cut, Item, Name, Object, Sizes,
         secrets::{self, Replacement},
     },
     command::{Command, Entry, SystemCommand},
     history::{Deletion, DirectoryCommand},
     query::{Answer, BucketPhase, Query},
-    state::{StateError, StateMachine, StateSnapshot},
+    state::{Salvage, StateError, StateMachine, StateSnapshot},
 };
 use ashlar_placement::ClusterMap;
 use ashlar_runtime::Disk;
@@ -128,6 +128,39 @@ impl MetadataNode {
             Ok((pieces, Some(reader)))
         })
         .await
+    }
+
+    #[ashlar_runtime::boxed]
+    pub async fn begin_salvage(&self, group: GroupId) -> io::Result<Salvage> {
+        let tables = self.tables(group).ok_or_else(no_replica)?;
+        self.blocking(move || tables.begin_salvage().map_err(io::Error::other)).await
+    }
+
+    /// Repairs the wanted small objects that an object of the archive has.
+    #[ashlar_runtime::boxed]
+    pub async fn salvage(&self, mut salvage: Salvage, name: Name, object: Object) -> io::Result<Salvage> {
+        let (group, replica) = (name.group, self.replica(name.group).ok_or_else(no_replica)?);
+        let tables = replica.state_shared();
+        let mut salvage = self
+            .blocking(move || {
+                for part in object.public {
+                    if matches!(name.item, Item::Base { .. }) {
+                        salvage.piece(&tables, &part).map_err(io::Error::other)?;
+                    } else if let Ok(RaftEntry { payload: EntryPayload::Normal(payload), .. }) =
+                        decode_entry(&part)
+                        && let Ok(entry) = payload.entry()
+                    {
+                        salvage.command(&tables, &entry.command).map_err(io::Error::other)?;
+                    }
+                }
+                Ok(salvage)
+            })
+            .await?;
+        if let objects @ 1.. = std::mem::take(&mut salvage.repaired) {
+            replica.metrics().digest_mismatches.increment(1);
+            tracing::warn!(%group, from = "the archive", objects, "repaired damaged small objects; check the metadata disk");
+        }
+        Ok(salvage)
     }
 }
 
