@@ -49,7 +49,7 @@ pub(crate) async fn damaged(
     };
     page.found.retain(|found| only.as_ref().is_none_or(|only| only.id == found.chunk.bucket));
     let old_copy_chunks = page.found.extract_if(.., |found| found.is_old_copy()).count() as u64;
-    let DamagedVersions { versions: mut small, is_truncated } = unreadable_inline(running, from).await?;
+    let DamagedVersions { versions: mut small, is_truncated, .. } = unreadable_inline(running, from).await?;
     small.retain(|_, version| only.as_ref().is_none_or(|only| only.id == version.bucket));
     let names = bucket_names(running, !page.found.is_empty() || !small.is_empty()).await?;
     let (mut objects, mut hidden) = (Vec::new(), Vec::new());
@@ -130,7 +130,7 @@ pub(crate) async fn needing_node(
     })
 }
 
-/// The small objects that no working voter can read. The first page of their group lists them.
+/// The small objects that neither a working voter nor the archive has. The first page of their group lists them.
 async fn unreadable_inline(running: &Running, from: Position) -> Result<DamagedVersions, Status> {
     let group = from.group;
     if from != Position::first(group) || !running.has(Feature::SeparateValues) {
@@ -138,7 +138,14 @@ async fn unreadable_inline(running: &Running, from: Position) -> Result<DamagedV
     }
     let nodes = Seen::by(running).all_damaged_voters(group);
     let found = running.metadata_node.damaged_on_all(group, &nodes).await;
-    found.map_err(|node| not_checked(group, &format!("node {node} did not list its damaged small objects")))
+    let mut found = found
+        .map_err(|node| not_checked(group, &format!("node {node} did not list its damaged small objects")))?;
+    if running.archive_window().is_some() {
+        // Operators delete what is listed, so an object that the archive may still repair is not.
+        let unsearched = found.versions.extract_if(.., |row, _| !found.not_in_archive.contains(row));
+        found.is_truncated |= unsearched.count() > 0;
+    }
+    Ok(found)
 }
 
 /// Begins a scan, or continues it at a position. `home`: of the only bucket that is wanted.

@@ -293,8 +293,8 @@ fn others(running: &Running, map: &ClusterMap) -> Vec<Warning> {
             code: "metadata-damaged",
             fields: [("node", node.to_string()), ("group", group.to_string())].into(),
             what: format!("node {node} has found damaged data in metadata group {group}"),
-            to_do: "check its log and metadata disk. Repair is automatic once another replica is up; \
-                `ashlar objects --unreadable` lists the objects that no running replica can read"
+            to_do: "check its log and metadata disk. Small objects are repaired automatically from another replica or the metadata \
+                archive; `ashlar objects --unreadable` lists those that neither has"
                 .into(),
         })
     });

@@ -14,7 +14,7 @@ use ashlar_runtime::sync::Mutex;
 use ashlar_types::{BucketId, ObjectKey, VersionId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DamagedVersion {
@@ -31,6 +31,8 @@ pub struct DamagedVersions {
     pub versions: BTreeMap<Bytes, DamagedVersion>,
     /// The search of damaged files has not ended, so there can be more.
     pub is_truncated: bool,
+    /// The rows that a search of the archive did not find. Only a leader searches.
+    pub not_in_archive: BTreeSet<Bytes>,
 }
 
 impl StateMachine {
@@ -49,7 +51,7 @@ impl StateMachine {
             }
             versions.extend(reader.version_of_inline(&row)?.map(|version| (row, version)));
         }
-        Ok(DamagedVersions { versions, is_truncated })
+        Ok(DamagedVersions { versions, is_truncated, not_in_archive: self.not_in_archive() })
     }
 
     /// Whether the command should pass [`Self::would_read_damage`] before it is proposed.

@@ -33,6 +33,7 @@ mod replicas;
 mod replication;
 mod restripe;
 mod rights;
+mod salvage;
 mod seen;
 mod steps;
 mod system;

@@ -141,7 +141,7 @@ pub(super) async fn damaged(visit: &Visit) -> Result<Reply> {
             p { "Objects can be missing from this list, because keys may have moved between metadata groups meanwhile." }
         }
         @if more_small_objects {
-            p { "Objects can be missing from this list, because the search for damaged small objects has not ended." }
+            p { "Objects can be missing from this list, because the search for damaged small objects, or for their copies in the metadata archive, has not ended." }
         }
         (view::next_page(&visit.link("damaged", &["degraded"]), &after))
     };

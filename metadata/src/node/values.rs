@@ -80,6 +80,7 @@ impl MetadataNode {
                 // A lagging replica may call a version visible that is hidden by now, and whose id is its successor's.
                 own.versions.retain(|row, version| earlier.versions.get(row) == Some(version));
                 own.is_truncated |= earlier.is_truncated;
+                own.not_in_archive.extend(earlier.not_in_archive);
             }
             common = Some(own);
         }

@@ -10,8 +10,9 @@ use std::{collections::BTreeMap, time::Duration};
 /// Interval between progress lines.
 const PROGRESS: Duration = Duration::from_secs(5);
 const KEYS_MOVED: &str = "keys may have moved between metadata groups meanwhile; run the command again";
-const MORE_SMALL_OBJECTS: &str = "the search for damaged small objects has not ended; run the command again. The search \
-                                  pauses at 4,096 objects of any buckets in a metadata group, until they are deleted or purged";
+const MORE_SMALL_OBJECTS: &str = "the search for damaged small objects, or for their copies in the metadata archive, has not \
+                                  ended; run the command again. The search pauses at 4,096 objects of any buckets \
+                                  in a metadata group, until they are repaired, deleted or purged";
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("which").required(true)))]
